@@ -350,7 +350,7 @@ pub enum PartitionError {
     /// This broker, or a majority of the replicas, has no space for the batch.
     #[error(
         "the disk is full, so nothing was stored. To free space, finish or purge jobs, shorten the retention of a \
-         queue or a topic, or enlarge the disk: see flotilla cluster status"
+         topic, or enlarge the disk: see flotilla cluster status"
     )]
     DiskFull,
     /// The partition's only replica has lost these records to damage.

@@ -1,9 +1,10 @@
 //! Deletes the finished jobs of the queues that this broker leads, and tells the operator what prevents that.
 //!
 //! A log has no holes, so a partition keeps everything from its first unfinished job on. If the queue's retention is
-//! short, the finished jobs also wait for their other readers: see [`JobRetention::unread_ms`].
+//! short, the finished jobs also wait for their other readers: see [`JobRetention::unread_ms`]. A full
+//! disk shortens the retention to 0.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
 use broker_client::Client;
@@ -19,7 +20,7 @@ use flotilla_ops::table::printable;
 use manager_metadata::Metadata;
 use manager_metadata::configs::JobRetention;
 use manager_metadata::finding::Finding;
-use raft_core::GroupId;
+use raft_core::{GroupId, NodeId};
 
 use super::record_partitions::{RecordPartition, RecordPartitions};
 use crate::backup::backups::Backups;
@@ -58,6 +59,8 @@ struct Tenure {
     link: Option<Offset>,
     /// The reader for which the last deletion has waited.
     slowest: Option<Reader>,
+    /// Whether the finished jobs must go whatever the retention, because the disk of a replica is full.
+    needs_room: bool,
 }
 
 /// Who reads a queue besides its share groups.
@@ -95,21 +98,38 @@ impl FinishedJobs {
     }
 
     /// Looks at the partitions, before the other methods are called.
-    pub(super) fn begin_round(&mut self, partitions: &RecordPartitions, is_urgent: bool) {
+    pub(super) fn begin_round(
+        &mut self,
+        partitions: &RecordPartitions,
+        is_urgent: bool,
+        full_disks: &BTreeSet<NodeId>,
+    ) {
         let now = Instant::now();
         let mut before = std::mem::take(&mut self.tenures);
         self.is_urgent = is_urgent;
 
-        for RecordPartition { group, reader, .. } in led_queues(partitions) {
+        for RecordPartition { topic, number, group, reader, .. } in led_queues(partitions) {
             let view = *reader.watch().borrow();
             let Ok(epoch) = view.serving() else { continue };
-            let new = Tenure { epoch, began: now, start: (view.log_start, now), link: None, slowest: None };
+            let new = Tenure {
+                epoch,
+                began: now,
+                start: (view.log_start, now),
+                link: None,
+                slowest: None,
+                needs_room: false,
+            };
             let mut tenure = before.remove(group).filter(|tenure| tenure.epoch == epoch).unwrap_or(new);
 
             if tenure.start.0 != view.log_start {
                 tenure.start = (view.log_start, now);
             }
             tenure.link = reader.state().links.needs_from(now);
+
+            // A dead letter may await a redrive even if every share group has read it.
+            let replicas = &topic.partitions[*number].replicas;
+            tenure.needs_room = full_disks.iter().any(|node| replicas.contains(*node))
+                && !partitions.metadata.topic_configs(topic).takes_dead_letters();
             self.tenures.insert(*group, tenure);
         }
     }
@@ -127,10 +147,10 @@ impl FinishedJobs {
             let settled = upkeep.settled(Duration::from_millis(age_ms).max(least), now);
             older_than(partition, age_ms).min(settled).min(unfinished)
         };
-        let overdue_end = finished_before(retention.unread_ms()?);
+        let finished_ms = if tenure.needs_room { 0 } else { retention.finished_ms? };
+        let overdue_end = retention.unread_ms().map_or(Offset::ZERO, finished_before);
         let knows_links = self.is_urgent || now.duration_since(tenure.began) >= LINKS_ARRIVE_WITHIN;
-        let end =
-            if knows_links { finished_before(retention.finished_ms?).max(overdue_end) } else { overdue_end };
+        let end = if knows_links { finished_before(finished_ms).max(overdue_end) } else { overdue_end };
 
         (end > log_start).then_some(Finished { partition, end, overdue_end })
     }
@@ -149,7 +169,7 @@ impl FinishedJobs {
         for Finished { partition, end, overdue_end } in all {
             let RecordPartition { topic, group, reader, .. } = partition;
             let Some(tenure) = self.tenures.get_mut(group) else { continue };
-            if self.is_urgent && end > overdue_end {
+            if (self.is_urgent || tenure.needs_room) && end > overdue_end {
                 backups.expedite(*group, end);
             }
 

@@ -94,7 +94,8 @@ pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>, mut queu
             registry.producers.prune(now_ms(), ProducerPolicy::of(&client.view().current()).expiration_ms);
 
             partitions.update(client.view().current(), &registry);
-            queues.begin_round(&partitions, is_urgent);
+            let full_disks = client.handle().read_status(|node| node.full.clone());
+            queues.begin_round(&partitions, is_urgent, &full_disks);
             let commands = expire(&client, &registry, &mut partitions, &mut replicas, &mut queues).await;
             submit(client.handle(), commands).await;
 

@@ -1,4 +1,4 @@
-"""A queue from CreateQueue frees the disk space of its deleted messages."""
+"""A queue frees the disk space of its finished jobs: always if CreateQueue made it, and otherwise on a full disk."""
 
 import os
 import urllib.error
@@ -65,19 +65,50 @@ def test_the_retention_period_is_the_expiry_of_any_queue(node, sqs):
     assert limits("images") == (3_600_000, 60_000, 60)
 
 
-@pytest.mark.long
-@pytest.mark.needs("root")
-def test_a_full_disk_says_so_and_finished_messages_free_it(stage, start_node):
+@pytest.fixture
+def small_disk(stage):
     disk = stage.dir / "disk"
     disk.mkdir()
     run(["mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", disk], check=True)
     try:
-        _fill_and_free(start_node(data=disk / "data"))
+        yield disk
     finally:
         run(["umount", "--lazy", disk], check=True)
 
 
-def _fill_and_free(node):
+@pytest.mark.long
+@pytest.mark.needs("root")
+def test_a_full_disk_ends_the_retention_of_finished_jobs_only(small_disk, start_node):
+    node = start_node(data=small_disk / "data")
+    node.run("topic", "create", "plain", "-p1")
+    node.run("produce", "plain", "record")
+    for queue in ("mail", "audited", "failing"):
+        node.run("queue", "create", queue, "--attempts=1")
+        node.run("queue", "send", queue, "job")
+        node.run("queue", "work", queue, "--count=1", "--", "false" if queue == "failing" else "true")
+    node.run("queue", "send", "failing", "waiting")
+    node.run("group", "reset-offsets", "audit", "--topic=audited", "--to=0", "--execute")
+
+    def send_job():
+        node.post("/topics/mail/messages", os.urandom(512 << 10))
+        return True
+
+    with pytest.raises(urllib.error.HTTPError, match="503"):
+        for _ in range(4 * DISK_MIB):
+            send_job()
+    wait_for_start(node, "mail", 1)
+    wait_for_start(node, "failing", 1)
+
+    node.run("queue", "purge", "mail", "--yes")
+    until("the purge frees the disk", send_job, WITHIN, ignoring=urllib.error.HTTPError)
+    assert first_offset(node, "mail") > 1
+    assert [first_offset(node, topic) for topic in ("plain", "audited", "failing.dead", "failing")] == [0, 0, 0, 1]
+
+
+@pytest.mark.long
+@pytest.mark.needs("root")
+def test_a_full_disk_says_so_and_finished_messages_free_it(small_disk, start_node):
+    node = start_node(data=small_disk / "data")
     sqs = client(node)
     letters = create(sqs, "failed")
     mail = create(sqs, "mail", "failed")
