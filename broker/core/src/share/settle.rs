@@ -101,7 +101,8 @@ pub enum Outcome {
     DeadLettered,
     /// It is available from some time on.
     Delayed(Delay),
-    /// It has expired, or the log has deleted it, before it was finished. Below level 11, only delayed records get this outcome.
+    /// It has expired, or the log has deleted it, before it was finished. Below level 11, only delayed records get
+    /// this outcome.
     Expired,
     /// Its worker has delayed it, and that delivery does not count. Needs level 11.
     Postponed(Delay),

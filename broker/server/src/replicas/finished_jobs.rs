@@ -18,7 +18,7 @@ use bytes::Bytes;
 use flotilla_ops::input::units::show_size;
 use flotilla_ops::table::printable;
 use manager_metadata::Metadata;
-use manager_metadata::configs::JobRetention;
+use manager_metadata::configs::{JobRetention, sqs};
 use manager_metadata::finding::Finding;
 use raft_core::{GroupId, NodeId};
 
@@ -126,10 +126,11 @@ impl FinishedJobs {
             }
             tenure.link = reader.state().links.needs_from(now);
 
-            // A dead letter may await a redrive even if every share group has read it.
+            // A dead letter may await a redrive even if every share group has read it, except in a queue of SQS.
+            let configs = partitions.metadata.topic_configs(topic);
+            let keeps_letters = configs.takes_dead_letters() && configs.number(&sqs::CREATED) <= 0;
             let replicas = &topic.partitions[*number].replicas;
-            tenure.needs_room = full_disks.iter().any(|node| replicas.contains(*node))
-                && !partitions.metadata.topic_configs(topic).takes_dead_letters();
+            tenure.needs_room = full_disks.iter().any(|node| replicas.contains(*node)) && !keeps_letters;
             self.tenures.insert(*group, tenure);
         }
     }

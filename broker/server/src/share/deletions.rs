@@ -1,4 +1,4 @@
-//! Finds the unfinished jobs that a limit or a trim has deleted, or is about to delete, also while a group has no workers.
+//! Finds the unfinished jobs that a limit or a trim has deleted or will soon delete, also in a group without workers.
 //! The same round finds the paused groups and the held keys, and reads the scheduled jobs of groups without workers.
 
 use std::collections::BTreeMap;
