@@ -25,6 +25,8 @@ pub(super) struct Outbox {
     pub(super) is_ordered: bool,
     /// Whether the jobs return to their own queue, whose deduplication ids follow its jobs.
     pub(super) follows_ids: bool,
+    /// Whether different jobs may have the same id, as in a FIFO queue of SQS once the id's window has passed.
+    pub(super) reuses_ids: bool,
     /// The jobs that were not sent, because later jobs have their ids.
     pub(super) superseded: u64,
     pub(super) may_have_sent: bool,
@@ -40,6 +42,7 @@ impl Outbox {
             max_bytes,
             is_ordered: false,
             follows_ids: false,
+            reuses_ids: false,
             superseded: 0,
             may_have_sent: false,
         }

@@ -7,6 +7,8 @@ use broker_core::record::HEADER_BYTES;
 use broker_core::record::builder::MAX_BATCH_SIZE;
 use broker_core::service::group::GroupType;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiVersionsRequest;
+use manager_metadata::FeatureLevel;
 use manager_metadata::configs::group_table::{SHARE_DELIVERY_ORDER, SHARE_KEY_CHECK};
 use manager_metadata::configs::table::{
     CLEANUP_POLICY, JOB_ID_MAX_UNFINISHED, MAX_MESSAGE_BYTES, SHARE_DELIVERY_DELAY_MS,
@@ -44,12 +46,19 @@ impl Client {
         }
 
         let (mut outbox, delay_ms) = self.outbox(target).await?;
-        outbox.follows_ids &= group == topic && target == topic;
+        outbox.follows_ids =
+            group == topic && target == topic && (!outbox.reuses_ids || self.knows_reused_ids().await?);
         if target == topic && !force {
             self.check_only_reader(group, topic).await?;
         }
         outbox.is_ordered = outbox.partitions() > 1 && self.may_be_ordered(wanted).await?;
         Ok(Redrive::new(wanted, mailbox, outbox, delay_ms, turn))
+    }
+
+    /// Whether every replica can tell a replacement from another job that reuses an id.
+    async fn knows_reused_ids(&self) -> Result<bool, RedriveError> {
+        let level = self.call_any(&ApiVersionsRequest::default()).await?.finalized_features_epoch;
+        Ok(level >= i64::from(FeatureLevel::SAFE_QUEUES.as_u16()))
     }
 
     /// Whether an ordered group reads the target. In doubt it is true, because only an order depends on the partition.
@@ -88,8 +97,7 @@ impl Client {
 
         let max_bytes: usize = value(&configs, &MAX_MESSAGE_BYTES).parse().unwrap_or(usize::MAX);
         let mut outbox = Outbox::new(topic, max_bytes.saturating_sub(HEADER_BYTES).min(MAX_BATCH_SIZE));
-        // In a FIFO queue of SQS, different messages may have the same id once its window has passed.
-        outbox.follows_ids = value(&configs, &JOB_ID_MAX_UNFINISHED).parse().is_ok_and(|most: u64| most > 0);
+        outbox.reuses_ids = !value(&configs, &JOB_ID_MAX_UNFINISHED).parse().is_ok_and(|most: u64| most > 0);
         Ok((outbox, value(&configs, &SHARE_DELIVERY_DELAY_MS).parse().unwrap_or(0)))
     }
 

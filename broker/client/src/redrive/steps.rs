@@ -111,7 +111,8 @@ impl Redrive {
         }
 
         let offsets: Vec<_> = found.letters.iter().map(|letter| letter.content.offset.as_i64()).collect();
-        let outdated = if self.outbox.follows_ids { drop_outdated(&mut found.letters) } else { 0 };
+        let has_unique_ids = self.outbox.follows_ids && !self.outbox.reuses_ids;
+        let outdated = if has_unique_ids { drop_outdated(&mut found.letters) } else { 0 };
         let mut uncertain = Vec::new();
         for letters in runs(found.letters, self.outbox.is_ordered) {
             uncertain.extend(self.send(letters, &mut counts).await?);

@@ -46,6 +46,11 @@ impl PartitionState {
 
         let Some(ids) = &mut inner.sections.deduplication else { return };
         for hashed in batch.iter() {
+            if let Some(failed) = hashed.copy_of.filter(|_| ids.has_only_windows()) {
+                ids.pass_on(failed, hashed);
+                continue;
+            }
+
             let sent_ms = match origin {
                 Origin::Sender => ids.last.time_ms,
                 // A restore copies old jobs, whose windows must not begin again.

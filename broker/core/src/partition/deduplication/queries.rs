@@ -180,9 +180,14 @@ fn has_policy(ids: &DeduplicationIds, policy: DeduplicationPolicy) -> bool {
 }
 
 /// The job that keeps a new record from taking its id. The copy of a failed job takes the id over, unless a later job
-/// has the id, or the job that has it may still run.
+/// has the id, or the job that has it may still run. Where different jobs may have one id, only a replacement keeps a
+/// copy out.
 fn repeated_by<'a>(new: &HashedId, ids: &'a DeduplicationIds, jobs: &Jobs<'_>) -> Option<&'a Entry> {
     let first = ids.get(new.id, jobs)?;
+    if let Some(failed) = new.copy_of.filter(|_| ids.has_only_windows()) {
+        return (first.offset > failed && first.headers.is_some()).then_some(first);
+    }
+
     let is_taken_over = new.copy_of.is_some_and(|failed| {
         let has_ended = !jobs.is_unfinished(first.offset)
             || matches!(jobs.state(first.offset), RecordState::Archiving(_));

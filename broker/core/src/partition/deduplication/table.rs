@@ -36,7 +36,7 @@ pub(super) struct Entry {
     pub(super) sent_ms: i64,
     /// The job's timestamp, or [`NO_TIMESTAMP`].
     pub(super) timestamp_ms: i64,
-    /// `None` unless the job was a replacement.
+    /// `None` unless the job was a replacement, or has [inherited](DeduplicationIds::pass_on) the id of one.
     pub(super) headers: Option<HeadersHash>,
     ending: Option<Ending>,
 }
@@ -194,6 +194,19 @@ impl DeduplicationIds {
         self.outlived += usize::from(entry.offset < self.recent_from);
     }
 
+    /// Whether an id lasts only for its window, after which another job may have it. That is the rule of SQS.
+    pub(super) fn has_only_windows(&self) -> bool {
+        self.follow.is_some_and(|follow| follow.max_unfinished == 0)
+    }
+
+    /// Moves an id from the `failed` job to its copy, unless another job has the id. The window does not begin again,
+    /// because the partition would then take a later job for a repeat.
+    pub(super) fn pass_on(&mut self, failed: Offset, copy: &HashedId) {
+        if let Some(original) = self.find(copy.id).copied().filter(|entry| entry.offset == failed) {
+            self.add(Entry { headers: original.headers, ..Entry::new(copy, original.sent_ms) });
+        }
+    }
+
     /// Takes note that the jobs at these offsets have ended.
     pub(super) fn end(&mut self, offsets: &Range<Offset>, ending: Ending) {
         if self.entries.iter_from(offsets.start).next().is_none_or(|entry| entry.offset >= offsets.end) {
@@ -292,7 +305,7 @@ impl DeduplicationIds {
 
     /// Whether an id is kept beyond its window. With a `job.id.max.unfinished` of 0, only the window counts.
     fn may_outlive(&self, entry: &Entry, jobs: &Jobs<'_>) -> bool {
-        self.follow.is_none_or(|follow| follow.max_unfinished > 0) && jobs.is_unfinished(entry.offset)
+        !self.has_only_windows() && jobs.is_unfinished(entry.offset)
     }
 
     fn find(&self, id: IdHash) -> Option<&Entry> {

@@ -25,7 +25,7 @@ pub(crate) struct HashedId {
     pub(crate) timestamp_ms: i64,
     /// Only a replacement has it.
     pub(crate) headers: Option<HeadersHash>,
-    /// The failed job that a redrive has copied. Only the leader's check uses it.
+    /// The failed job that a redrive has copied.
     pub(crate) copy_of: Option<Offset>,
 }
 
