@@ -121,14 +121,14 @@ pub enum TopicError {
          wait until all jobs have finished or cancel them, and try again",
         group.escape_debug(),
         jobs.map_or_else(
-            || "may have unfinished jobs in a partition that has no leader".to_owned(),
+            || "may have unfinished jobs in a partition that has no leader or that no worker has read".to_owned(),
             |jobs| format!("has unfinished jobs ({jobs})")
         )
     )]
     UnfinishedJobs {
         /// The share group.
         group: String,
-        /// `None` if a leader has not answered.
+        /// `None` if a leader has not answered, or has not counted them.
         jobs: Option<u64>,
     },
     /// Too many replicas, or none.

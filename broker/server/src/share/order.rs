@@ -2,7 +2,9 @@
 
 use broker_core::service::{KeyRule, TopicError};
 use manager_metadata::PartitionId;
-use manager_metadata::configs::group_table::{SHARE_DELIVERY_ORDER, SHARE_KEY_CHECK};
+use manager_metadata::configs::group_table::{
+    SHARE_AUTO_OFFSET_RESET, SHARE_DELIVERY_ORDER, SHARE_KEY_CHECK,
+};
 
 use crate::backend::ClusterBackend;
 
@@ -34,9 +36,14 @@ impl ClusterBackend {
         let ordered: Vec<_> = groups.filter(|group| metadata.group_configs(group).is_ordered).collect();
 
         for group in ordered {
+            let reset = metadata.group_settings(&group).and_then(|it| it.get(&SHARE_AUTO_OFFSET_RESET));
+            let skips_backlog = reset.is_none_or(|reset| reset == "latest");
+
             let progress = self.gather_progress(&group, &partitions).await;
             let unfinished = progress.into_iter().map(|progress| {
-                progress.ok().map(|it| it.lag.saturating_sub(it.archiving) + it.behind_transaction)
+                // A group without a start offset has not counted the records that it will read.
+                let known = progress.ok().filter(|it| it.start_offset.is_some() || skips_backlog);
+                known.map(|it| it.lag.saturating_sub(it.archiving) + it.behind_transaction)
             });
 
             let jobs: Option<u64> = unfinished.sum();

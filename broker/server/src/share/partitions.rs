@@ -108,14 +108,19 @@ impl ClusterBackend {
                 .filter(|it| it.reset() >= start.reset)
                 .map(|it| it.progress(readable.clone()))
         });
-        let counted = match (committed, start.at) {
-            (Some(committed), _) => runtime.count(of, committed),
+        let stored = match (committed, start.at) {
+            (Some(committed), _) => committed,
             (None, StartAt::Offset(offset)) => {
                 GroupLedger::new(start.reset, Offset::new(offset)).progress(readable)
             }
             (None, StartAt::Earliest) => GroupLedger::new(start.reset, Offset::ZERO).progress(readable),
             (None, StartAt::Configured) => ShareProgress::default(),
         };
+
+        // The runtime corrects this number once the group has begun in the partition.
+        let behind_transaction = view.high_watermark.since(view.end(policy.isolation));
+        let stored = ShareProgress { behind_transaction, ..stored };
+        let counted = if committed.is_some() { runtime.count(of, stored) } else { stored };
         let progress = until(deadline, runtime.with_age(of, counted)).await.unwrap_or(counted);
         Ok(ShareProgress {
             is_paused: policy.local.is_paused,

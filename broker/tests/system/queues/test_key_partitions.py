@@ -54,6 +54,21 @@ def test_an_ordered_queue_gets_more_partitions_only_without_unfinished_jobs(star
     node.run("topic", "alter", "mail", "--partitions=5")
 
 
+def test_an_open_transaction_in_a_new_partition_counts_as_unfinished(start_node):
+    node = start_node()
+    node.run(*CREATE)
+    producer = Producer({"bootstrap.servers": node.bootstrap, "transactional.id": "sender"})
+    producer.init_transactions(WITHIN)
+    node.run("topic", "alter", "mail", "--partitions=5")
+
+    producer.begin_transaction()
+    producer.produce("mail", "job", partition=4)
+    assert producer.flush(WITHIN) == 0
+
+    refused = node.run("topic", "alter", "mail", "--partitions=6", check=False)
+    assert refused.returncode == 1 and "has unfinished jobs (1)" in refused.stderr
+
+
 @pytest.mark.parametrize("codec", ["none", "zstd"])
 def test_a_new_ordered_queue_refuses_a_key_in_the_wrong_partition(start_node, codec):
     node = start_node()
