@@ -46,10 +46,16 @@ pub(super) fn create(args: CreateQueueArgs, out: &mut impl Write) -> Result<(), 
         keeps_topic_configs: false,
     };
 
+    let adds_order = args.ordered == Some(true)
+        && !client.describe_queue(&args.name).wait().is_ok_and(|queue| queue.settings.ordered);
     let (mut queue, is_new) = client.create_queue(&wanted).wait().map_err(refused)?;
     if changes_limits {
         change.map_or_else(|| plan(&queue), Ok)?.apply(&client)?;
         queue = client.describe_queue(&args.name).wait().map_err(refused)?;
+    }
+
+    if adds_order && !is_new {
+        warn_of_earlier_jobs(&queue);
     }
 
     if args.at.json {
@@ -60,6 +66,18 @@ pub(super) fn create(args: CreateQueueArgs, out: &mut impl Write) -> Result<(), 
         false => writeln!(out, "queue {} already existed, and now has these settings", wanted.name)?,
     }
     Ok(write!(out, "{}", settings_table(&client, &queue.settings))?)
+}
+
+/// Nothing has checked the partitions of the jobs that were sent before a queue became ordered.
+fn warn_of_earlier_jobs(queue: &Queue) {
+    let has_jobs = queue.progress.as_ref().is_none_or(|progress| unfinished(progress) > 0);
+    if queue.settings.partitions > 1 && has_jobs {
+        note!(
+            "Warning: the unfinished jobs of queue {} may be in other partitions than their keys, so a new job may \
+             overtake an earlier job with its key. Let these jobs finish before you send more.",
+            queue.settings.name
+        );
+    }
 }
 
 pub(super) fn set_paused(

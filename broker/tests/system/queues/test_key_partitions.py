@@ -97,3 +97,14 @@ def test_a_queue_of_level_14_stores_such_keys_and_the_status_reports_them(start_
 
     refused = node.run("group", "alter", "mail", "--config=share.key.partition.check=refuse", check=False)
     assert refused.returncode == 1 and "feature level 15" in refused.stderr
+
+
+def test_adding_an_order_warns_of_unfinished_jobs_in_several_partitions(start_node):
+    node = start_node()
+    for name, partitions, jobs, warns in (("a", 3, 1, True), ("b", 3, 0, False), ("c", 1, 1, False)):
+        node.run("queue", "create", name, f"--partitions={partitions}")
+        for _ in range(jobs):
+            node.run("queue", "send", name, "--key=ann", "old")
+
+        assert ("Let these jobs finish" in node.run("queue", "create", name, "--ordered").stderr) == warns
+        assert "Warning" not in node.run("queue", "create", name, "--ordered").stderr
