@@ -28,8 +28,8 @@ impl IdentifiedJob {
             return Ok(self.id);
         }
         Err(QueueError::Conflict(format!(
-            "the deduplication id belongs to job {}, which has failed. To keep a redrive from sending that job \
-             again, discard it",
+            "the deduplication id belongs to job {}, which has failed or expired. If that job awaits a redrive, \
+             discard it",
             self.id
         )))
     }

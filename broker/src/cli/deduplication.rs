@@ -74,10 +74,9 @@ impl Naming {
                     held_remedy(topic, id)
                 );
             }
-            Some(JobStatus::Failed) => note!(
-                "Warning: job {id} has failed. To send it again, run `flotilla queue redrive {topic} {id}`, or add \
-                 --replace."
-            ),
+            Some(JobStatus::Failed) => {
+                note!("Warning: job {id} has failed or expired. To send it again, add --replace.")
+            }
             Some(JobStatus::Cancelled) => {
                 note!("Warning: job {id} will not run. To send it again, add --replace.")
             }

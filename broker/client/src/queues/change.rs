@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
+use std::time::Duration;
 
 use broker_core::protocol::tags::{DUE_TAG, END_LOCKS_TAG, PURGE_TAG};
 use broker_core::record::Offset;
@@ -27,6 +28,9 @@ use crate::topic::Topic;
 
 /// How many cancellations are in flight together, so that they share a commit.
 const CANCELS_AT_ONCE: usize = 16;
+/// How long a refusal may search the dead letters for its cause.
+const EXPLAIN_WITHIN: Duration = Duration::from_secs(1);
+const JOB_HAS_FAILED: &str = "the job has failed, so redrive it";
 const ALL_OFFSETS: Range<Offset> = Offset::ZERO..Offset::new(i64::MAX);
 
 /// What a change does with a job that a worker is running.
@@ -337,11 +341,21 @@ impl Topic {
             Some((_, JobState::Scheduled | JobState::Unread)) => {
                 "the queue has not read the job yet, because too many earlier jobs are unfinished"
             }
-            Some((_, JobState::Failing)) | None => {
-                "the job is not delayed. If the job has failed, redrive it"
-            }
+            Some((_, JobState::Failing)) => JOB_HAS_FAILED,
+            None => Box::pin(self.why_gone(group, id)).await,
         };
         Err(QueueError::Conflict(format!("cannot retry job {id}: {why}")))
+    }
+
+    /// Why a job is not among the unfinished jobs.
+    async fn why_gone(&self, group: &str, id: JobId) -> &'static str {
+        match self.show_job(group, id, Some(Instant::now() + EXPLAIN_WITHIN)).await {
+            Ok(None) => "the queue has no such job",
+            Ok(Some(job)) if job.awaits_redrive => JOB_HAS_FAILED,
+            Ok(Some(job)) if job.state == "failed" => "the job has failed, and was redriven or discarded",
+            Ok(Some(_)) => "the job has finished, was cancelled or has expired",
+            Err(_) => "the job is not among the unfinished jobs",
+        }
     }
 
     /// `None` if the due job only waits for a worker.

@@ -316,6 +316,10 @@ impl SharePartition for Handle {
     async fn cancel(&self, offset: Offset) -> Result<(), ShareError> {
         self.begin().await?;
         let view = self.runtime.serving()?;
+        if (Offset::ZERO..view.log_start).contains(&offset) {
+            let why = "the job has already ended, and its record is deleted";
+            return Err(ShareError::NotCancelled { offset, why });
+        }
         if !(view.log_start..view.high_watermark).contains(&offset) {
             return Err(ShareError::NotCancelled { offset, why: "the partition has no such record" });
         }

@@ -144,3 +144,26 @@ def test_a_job_that_fits_only_with_compression_is_redriven(start_node):
     node.run("topic", "trim", "mail", "--to=end", "--yes")
     node.run("queue", "redrive", "mail")
     queue.take(value)
+
+
+def test_a_refusal_advises_a_redrive_only_for_a_dead_letter(start_node):
+    node, queue = _start(start_node)
+
+    def refusal(verb: str, *arguments: str) -> str:
+        refused = node.run("queue", verb, "mail", *arguments, check=False)
+        assert refused.returncode == 1
+        return refused.stderr
+
+    queue.send({"id": "done", "value": "done"}, {"value": "bad"})
+    queue.accept(*queue.lease(1, 5000))
+    _fail(node, queue, "bad")
+    queue.send({"id": "lost", "value": "lost"})
+
+    assert "no such job" in refusal("retry", "0:99", "--running")
+    assert "has finished" in refusal("retry", "0:0", "--running")
+    assert "redrive it" in refusal("retry", "0:1")
+
+    node.run("topic", "trim", "mail", "--to=end", "--yes")
+    assert "has already ended" in refusal("cancel", "--id=done")
+    repeat = node.run("queue", "send", "mail", "--id=lost", "lost").stderr
+    assert "add --replace" in repeat and "redrive" not in repeat
