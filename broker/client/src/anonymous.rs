@@ -1,14 +1,17 @@
 //! Finds out which topics a client without credentials may read.
 //!
-//! Listeners, logins and ACLs all take part in that decision, so only the cluster can tell. The client asks with
-//! a Fetch for a partition that no topic has: a broker checks the permission first, and reads no record.
+//! Listeners, logins and ACLs all take part in that decision, so only the cluster can tell. To prove that a topic is
+//! open, the client tries a Fetch for a partition that no topic has: a broker checks the permission first, and reads no
+//! record. That a topic is closed on all ports, only the brokers can confirm.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use broker_core::protocol::tags::ANONYMOUS_TAG;
+use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{FetchRequest, MetadataRequest};
 use tokio_rustls::rustls::SignatureScheme;
 use tokio_rustls::rustls::client::{ClientConfig, ResolvesClientCert, Resumption};
 use tokio_rustls::rustls::sign::CertifiedKey;
@@ -60,6 +63,51 @@ impl Client {
         }
         Ok(open)
     }
+
+    /// Those of the topics that a client without credentials may read on any port of any broker, or for which the
+    /// cluster cannot rule that out. They need not exist.
+    ///
+    /// # Errors
+    /// If a broker does not respond, and the result depends on that broker.
+    pub async fn unprotected_topics<'a>(&self, topics: &[&'a str]) -> Result<Vec<&'a str>, Error> {
+        let mut readable = Vec::new();
+        let mut has_open_port = false;
+        for part in topics.chunks(TOPICS_AT_ONCE) {
+            let response = self.call_any(&anonymous_access(part)).await?;
+            has_open_port |= !is_closed(&response.unknown_tagged_fields);
+
+            let closed = response.topics.iter().filter(|it| is_closed(&it.unknown_tagged_fields));
+            let closed: BTreeSet<&str> = closed.filter_map(|it| Some(it.name.as_ref()?.as_str())).collect();
+            readable.extend(part.iter().copied().filter(|name| !closed.contains(name)));
+        }
+
+        if !readable.is_empty() && !has_open_port && !self.has_open_port().await? {
+            readable.clear();
+        }
+        Ok(readable)
+    }
+
+    /// Each broker has its own listeners.
+    async fn has_open_port(&self) -> Result<bool, Error> {
+        for broker in self.metadata(Some(&[])).await?.brokers {
+            let response = self.call(broker.node_id, &anonymous_access(&[])).await?;
+            if !is_closed(&response.unknown_tagged_fields) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+fn anonymous_access(topics: &[&str]) -> MetadataRequest {
+    let mut request = Client::metadata_request(Some(topics));
+    request.unknown_tagged_fields.insert(ANONYMOUS_TAG, Bytes::new());
+    request
+}
+
+/// Apache Kafka and earlier releases send no tag.
+fn is_closed(tags: &BTreeMap<i32, Bytes>) -> bool {
+    tags.get(&ANONYMOUS_TAG).is_some_and(|tag| tag.first() == Some(&0))
 }
 
 fn fetch_of_nothing(topics: &[&str]) -> FetchRequest {

@@ -53,7 +53,7 @@ fn unrevoked(acl: &Acl, why: &dyn std::fmt::Display) -> Difference {
 
 /// Whether the clients have moved to the destination. They must keep their permissions while the source is dismantled.
 fn has_moved(diff: &TopicDiff) -> bool {
-    diff.has_promoted && diff.linked.is_empty()
+    diff.has_promoted && diff.linked.is_empty() && diff.withheld.is_empty()
 }
 
 impl Link {

@@ -51,6 +51,8 @@ pub(crate) struct TopicDiff {
     pub(crate) orphaned: BTreeMap<String, Topic>,
     /// Copies whose topic the link's user may no longer see.
     pub(crate) denied: BTreeMap<String, Topic>,
+    /// Copies that get no more records, because anonymous clients could read them. They are in `unknown` too.
+    pub(crate) withheld: BTreeMap<String, Topic>,
     /// Promoted topics that were deleted while this link ran. It does not copy them again.
     pub(crate) deleted: BTreeSet<String>,
     /// Why a topic of the destination is in the way.

@@ -180,7 +180,7 @@ impl Link {
 /// The topics of the destination that were linked to the source when the diff was made.
 fn copies(diff: &TopicDiff) -> impl Iterator<Item = (&String, &Topic)> {
     let linked = diff.linked.iter().map(|(name, pair)| (name, &pair.copy));
-    linked.chain(&diff.orphaned).chain(&diff.denied)
+    linked.chain(&diff.orphaned).chain(&diff.denied).chain(&diff.withheld)
 }
 
 async fn set(client: &Client, topic: &str, value: Option<&str>) -> Result<(), Error> {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use broker_coordinators::group::Settings;
 use broker_core::service::BrokerSettings;
 use broker_kafka::Tokens;
+use broker_kafka::listener::Login;
 use broker_kafka::sasl::Authenticator;
 use broker_schemas::Registry;
 use flotilla_ops::http::guard::AllowedHost;
@@ -102,7 +103,21 @@ impl BrokerConfig {
             requires_http_login: self.exposure.requires_login,
             guards_accounts: self.trust.certificates().is_some()
                 || self.listeners.iter().any(|listener| listener.login.is_always_required()),
+            laxest_login: self.laxest_login(),
             ..Authenticator::default()
+        }
+    }
+
+    fn laxest_login(&self) -> Login {
+        let has = |login: Login| self.listeners.iter().any(|listener| listener.login == login);
+        let has_open_http = self.http.is_some() && !self.exposure.requires_login;
+
+        if has(Login::Optional) {
+            Login::Optional
+        } else if has(Login::Cluster) || has_open_http {
+            Login::Cluster
+        } else {
+            Login::Required
         }
     }
 

@@ -117,3 +117,8 @@ pub const LIST_KEYS_TAG: i32 = 10_062;
 /// In CreateAcls: the id of the cluster from which a link copies these ACLs. In DescribeAcls: such an id, to list only
 /// the copies from that cluster. The response has an empty tag if the broker has done so, which needs feature level 15.
 pub const ACL_SOURCE_TAG: i32 = 10_070;
+
+/// In Metadata, empty: asks what a client without a login may read. The response has one byte, which is 1 if any port
+/// of this broker admits such a client. Each topic has one byte, which is 1 if the ACLs let such a client read the
+/// topic from any address. The topic need not exist.
+pub const ANONYMOUS_TAG: i32 = 10_071;

@@ -11,7 +11,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use broker_core::protocol::tags::{COMPACTION_TAG, PIN_TAG};
+use broker_core::protocol::tags::{ANONYMOUS_TAG, COMPACTION_TAG, PIN_TAG};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::{Backend, TopicError, TopicInfo};
 use bytes::Buf;
@@ -92,6 +92,14 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             }
         }
     }
+    let asks_for_anonymous = request.unknown_tagged_fields.contains_key(&ANONYMOUS_TAG);
+    if asks_for_anonymous {
+        let reads = call.access().anonymous_reads();
+        for topic in &mut topics {
+            let is_readable = topic.name.as_ref().is_none_or(|name| reads(name.as_str()));
+            topic.unknown_tagged_fields.insert(ANONYMOUS_TAG, vec![u8::from(is_readable)].into());
+        }
+    }
     if request.unknown_tagged_fields.contains_key(&COMPACTION_TAG) {
         // Only for one topic, because the budget does not count these bytes.
         topics.iter_mut().take(1).for_each(|topic| add_compaction(backend, topic));
@@ -124,6 +132,10 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         .with_topics(topics);
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = authorizer.authorized_on_cluster();
+    }
+    if asks_for_anonymous {
+        let is_admitted = call.context.authenticator.laxest_login.admits_anonymous(call.access().is_on());
+        response.unknown_tagged_fields.insert(ANONYMOUS_TAG, vec![u8::from(is_admitted)].into());
     }
 
     let reply = encode(call.request, &response)?;

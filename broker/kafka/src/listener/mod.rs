@@ -55,6 +55,11 @@ impl Login {
     pub fn is_always_required(self) -> bool {
         matches!(self, Self::Required | Self::Certificate)
     }
+
+    /// Whether a client needs no login, given the state of the cluster's access control.
+    pub(crate) fn admits_anonymous(self, is_access_on: bool) -> bool {
+        self == Self::Optional || self == Self::Cluster && !is_access_on
+    }
 }
 
 /// How a listener encrypts.

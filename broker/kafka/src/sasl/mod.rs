@@ -19,6 +19,7 @@ use std::sync::Arc;
 use manager_metadata::access::Mechanism;
 use manager_metadata::configs::ClusterConfigs;
 
+use crate::listener::Login;
 use token::Tokens;
 
 pub(crate) use manager_metadata::auth::{Decoys, LoginError, Passwords, PlainLogin, text};
@@ -36,6 +37,8 @@ pub struct Authenticator {
     /// Whether a client on another machine must log in to change users, access keys or ACLs, even while access control
     /// is off. A stranger could otherwise create the login that a listener requires, or remove a deny ACL.
     pub guards_accounts: bool,
+    /// The rule of the broker's most permissive port, including HTTP.
+    pub laxest_login: Login,
 }
 
 /// How far a client has come with its login. Each message takes it and puts back the next one, so that no message counts

@@ -16,7 +16,6 @@ pub use scan::Blocked;
 
 use crate::configs::{CopyConfigs, delete_retention_ms};
 use crate::diff::TopicDiff;
-use crate::exposure;
 use crate::groups::{Queue, repeats_warning};
 use crate::inventory::Topic;
 use crate::link::{Error, Link};
@@ -51,13 +50,16 @@ impl Link {
     /// Changes nothing in either cluster. It reads a part of the source's records, or with `scans_all` every record.
     ///
     /// # Errors
-    /// If it cannot list the topics of both clusters, or their offsets at the source.
+    /// If it cannot list the topics of both clusters, or their offsets at the source. Also if the link would
+    /// refuse to open protected records.
     pub fn preview(&self, scans_all: bool) -> LocalBoxFuture<'_, Result<Preview, Error>> {
         Box::pin(self.run_preview(scans_all))
     }
 
     async fn run_preview(&self, scans_all: bool) -> Result<Preview, Error> {
         let diff = self.diff().await?;
+        self.rehearse_exposure(&diff).await?;
+
         let linked = diff.linked.iter().map(|(name, pair)| (name, &pair.source));
         let topics: BTreeMap<&String, &Topic> = diff.absent.iter().chain(linked).collect();
         let all: Vec<_> = topics.iter().flat_map(|(name, topic)| topic.partitions(name)).collect();
@@ -73,8 +75,6 @@ impl Link {
                 .warnings
                 .extend(config_warnings(topic).into_iter().map(|what| format!("topic '{name}' has {what}")));
         }
-        let exposed = self.exposed(&diff.copied_topics()).await?;
-        preview.warnings.extend(exposed.iter().map(|name| exposure::warning(name)));
         preview.warnings.extend(self.replica_warning(&topics).await);
         self.scan(&diff, &topics, &bounds, scans_all, &mut preview).await;
 

@@ -136,8 +136,9 @@ impl From<Error> for Failure {
                 failure.hint("nothing was promoted. Pass one of these ids to --from-cluster instead of using --from")
             }
             Error::Exposed(_) => failure.hint(
-                "no record was copied. Require authentication in the cluster that receives the records, for example \
-                 with `flotilla cluster access on`. To open the records, add --allow-anonymous",
+                "no record was copied. Require authentication on all listeners of the cluster that receives the \
+                 records, for example with `flotilla cluster superuser NAME` and `flotilla cluster access on`. Apache \
+                 Kafka and earlier releases cannot confirm that. To copy anyway, add --allow-anonymous",
             ),
             Error::NotCreated { .. } => {
                 failure.hint("create the topic in the source cluster manually, or leave it out with --exclude-topics")

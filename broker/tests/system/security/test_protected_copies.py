@@ -32,10 +32,9 @@ def test_protected_records_reach_an_open_cluster_only_on_request(stage, start_no
     until("the backup has the record", lambda: bucket.holders("ann earns 5000"), 60)
     until("the backup is complete", lambda: bucket.check("--topic", "payroll").code == 0, 60)
 
-    for words in (link, [*restore, "refused"]):
+    for words in (link, [*link, "--dry-run"], [*restore, "refused"]):
         done = target.run(*words, check=False)
         assert done.returncode == 1 and "--allow-anonymous" in done.stderr, done.stderr
-    assert "'payroll' is not copied" in str(target.json(*link, "--dry-run")["warnings"])
     assert "payroll" not in topics(target) and "refused" not in topics(target)
 
     target.run(*restore, "opened", "--allow-anonymous")
@@ -47,6 +46,21 @@ def test_protected_records_reach_an_open_cluster_only_on_request(stage, start_no
     target.spawn("link", *link, *login)
     consume = ("consume", "payroll", "--from-beginning", *login)
     until("the link copies", lambda: target.run(*consume, check=False).stdout == "ann earns 5000\n", 60)
+
+    target.run("cluster", "access", "off")
+    target.wait_problem("'payroll' is not copied")
+    assert target.run("link", "status", check=False).returncode == 1
+
+    def is_refused(name):
+        outcomes = [target.run(*words, *login, check=False) for words in ([*link, "--dry-run"], [*restore, name])]
+        assert outcomes[0].returncode == outcomes[1].returncode, outcomes
+        return "--allow-anonymous" in outcomes[1].stderr
+
+    side = ("--listener", f"side.address={stage.port()}", "--listener")
+    target[1].restart("--listener", "kafka.login=required")
+    assert not is_refused("all-ports-closed")
+    target[1].restart("--listener", "kafka.login=required", *side, "side.login=cluster")
+    assert is_refused("side-door")
 
 
 def test_a_required_login_and_a_deny_acl_protect_records_too(stage, start_node, start_nodes):

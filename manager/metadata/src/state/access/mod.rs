@@ -11,7 +11,8 @@ mod quotas;
 mod search;
 mod users;
 
-use std::net::IpAddr;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
 
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Serialize};
@@ -188,6 +189,23 @@ impl Access {
         }
     }
 
+    /// Returns a test of whether the ACLs let `ANONYMOUS` read a topic from at least one address.
+    pub fn anonymous_reads(&self) -> impl Fn(&str) -> bool {
+        let anonymous = UserName::anonymous();
+        let applies = |acl: &&AclBinding| match &acl.who {
+            Who::Everyone => true,
+            Who::User(user) => user == anonymous,
+        };
+        // No client has the broadcast address, so it stands for all addresses that no ACL names.
+        let mut addresses = BTreeSet::from([IpAddr::from(Ipv4Addr::BROADCAST)]);
+        addresses.extend(self.rules().filter(applies).filter_map(|acl| acl.from));
+
+        move |topic: &str| {
+            let topic = Resource::Topic(topic);
+            addresses.iter().any(|from| self.permits(Some(anonymous), *from, Operation::Read, &topic))
+        }
+    }
+
     /// What a user's password is checked with.
     pub fn credential(&self, user: &UserName, mechanism: Mechanism) -> Option<&ScramCredential> {
         self.credentials.get(&(user.clone(), mechanism))
@@ -320,7 +338,7 @@ impl Access {
 mod tests {
     use super::*;
 
-    const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+    const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
     fn user(name: &str) -> UserName {
         UserName::new(name).unwrap()
