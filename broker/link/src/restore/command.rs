@@ -116,10 +116,15 @@ impl Restore {
         // Once a topic is writable, the cluster counts as in use, and no later run adds what this run has missed.
         if failures.is_empty() && is_configured && !copied.lacks_topics {
             self.warn_of_retention(&copied, &ranges, &mut report).await?;
-            if has_settings && self.target.has_origins {
-                settings::note_source(&self.client, &self.target, &self.backup.folder.cluster).await?;
+            let (source, catalog) = (&self.backup.folder.cluster, &self.backup.catalog);
+            let has_late_acls = has_settings && settings::may_lock_out(catalog);
+            if has_settings && !has_late_acls && self.target.has_origins {
+                settings::note_source(&self.client, &self.target, source).await?;
             }
             self.promote(&copied, &mut report).await?;
+            if has_late_acls {
+                failures = settings::finish_with_acls(&self.client, &self.target, source, catalog).await?;
+            }
         }
         report.failures.extend(failures);
         Ok(report)

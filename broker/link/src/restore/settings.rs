@@ -1,9 +1,12 @@
 //! Restores the cluster configs, ACLs and quotas. Each function returns what has failed.
 
+use std::collections::BTreeSet;
+
 use broker_bucket::state::{Catalog, Configs, Quota};
 use broker_client::{Client, Error};
 use broker_core::protocol::ConfigResource;
-use manager_metadata::access::{ByteRate, QuotaKind};
+use broker_core::protocol::acl::Acl;
+use manager_metadata::access::{AclBinding, ByteRate, Effect, Operation, QuotaKind, Resource};
 use manager_metadata::configs::cluster::bucket::RESTORED_FROM;
 use manager_metadata::configs::cluster::switches::DELETE_TOPIC_ENABLE;
 
@@ -49,12 +52,63 @@ pub(super) async fn restore_access(client: &Client, catalog: &Catalog) -> Vec<St
         let failure = RETRY.run_idempotent(|| set_quota(client, quota)).await.err();
         failures.extend(failure.map(|error| format!("cannot set a quota: {error}")));
     }
-    if !catalog.acls.is_empty() {
-        let added = acls::add(client, &catalog.acls.iter().cloned().collect()).await;
-        let added = added.map(|failed| failed.into_iter().map(|failure| failure.text).collect());
-        failures.extend(added.unwrap_or_else(|error| vec![format!("cannot add the ACLs: {error}")]));
+    if !may_lock_out(catalog) {
+        failures.extend(add_acls(client, catalog.acls.iter().cloned().collect()).await);
     }
     failures
+}
+
+/// Whether an ACL may deny a request with which the restore ends. All ACLs must then wait for the promotion, because
+/// the allow ACLs alone would open too much.
+pub(super) fn may_lock_out(catalog: &Catalog) -> bool {
+    let mut acls = catalog.acls.iter().filter_map(|acl| AclBinding::try_from(acl).ok());
+    acls.any(|acl| {
+        acl.effect == Effect::Deny
+            && matches!(acl.resource, Resource::Topic(_) | Resource::Cluster)
+            && matches!(
+                acl.operation,
+                Operation::All | Operation::Describe | Operation::DescribeConfigs | Operation::AlterConfigs
+            )
+    })
+}
+
+/// The last step of a restore that [`may_lock_out`] itself. Until the source is recorded, a repeated command adds the
+/// ACLs that are missing. Only the ACLs on the cluster follow that record, because they could deny it.
+pub(super) async fn finish_with_acls(
+    client: &Client,
+    target: &Target,
+    source: &str,
+    catalog: &Catalog,
+) -> Result<Vec<String>, Error> {
+    let is_on_cluster =
+        |acl: &Acl| AclBinding::try_from(acl).is_ok_and(|it| it.resource == Resource::Cluster);
+    let (on_cluster, others): (BTreeSet<Acl>, BTreeSet<Acl>) =
+        catalog.acls.iter().cloned().partition(is_on_cluster);
+
+    let mut failures = add_acls(client, others).await;
+    if failures.is_empty() {
+        if target.has_origins {
+            note_source(client, target, source).await?;
+        }
+        failures = add_acls(client, on_cluster).await;
+    }
+    if !failures.is_empty() {
+        failures.push(format!(
+            "the topics are writable, but ACLs are missing: repeat the command with --cluster {source} --with-settings"
+        ));
+    }
+    Ok(failures)
+}
+
+async fn add_acls(client: &Client, wanted: BTreeSet<Acl>) -> Vec<String> {
+    if wanted.is_empty() {
+        return Vec::new();
+    }
+
+    match acls::add(client, &wanted).await {
+        Ok(failed) => failed.into_iter().map(|failure| failure.text).collect(),
+        Err(error) => vec![format!("cannot add the ACLs: {error}")],
+    }
 }
 
 async fn set_quota(client: &Client, Quota { entity, key, value }: &Quota) -> Result<(), Error> {

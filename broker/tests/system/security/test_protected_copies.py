@@ -88,6 +88,34 @@ def test_a_required_login_and_a_deny_acl_protect_records_too(stage, start_node, 
     assert "--allow-anonymous" in target.run(*restore, "prices", check=False).stderr
 
 
+def test_the_acls_of_a_backup_do_not_lock_its_restore_out(stage, start_node):
+    bucket = Directory(stage.dir / "bucket")
+    source = start_node("--bucket", bucket.url, "--backup-interval", "1s", name="source")
+    target = start_node(name="target")
+    restore = ("restore", "--bucket", bucket.url)
+
+    def has_all_acls():
+        catalogs = list(bucket.path.rglob("*-catalog-*.json"))
+        return catalogs and "kafka-cluster" in max(catalogs).read_text()
+
+    for topic in ("hid", "jobs", "menu"):
+        source.run("topic", "create", topic, "--partitions", 1)
+        source.run("produce", topic, f"a record of {topic}")
+        until("the backup has the record", lambda topic=topic: bucket.holders(f"a record of {topic}"), 60)
+    source.run("acl", "deny", "*", "all", "--topic", "hid")
+    source.run("acl", "deny", "ANONYMOUS", "write", "--topic", "jobs")
+    source.run("acl", "deny", "*", "alter-configs", "--cluster")
+    until("the backup is complete", lambda: has_all_acls() and bucket.check().code == 0, 60)
+
+    assert "--allow-anonymous" in target.run(*restore, check=False).stderr
+    assert target.json("acl", "list") == [] and "menu" not in topics(target)
+
+    target.run(*restore, "--allow-anonymous")
+    assert target.json("acl", "list") == source.json("acl", "list")
+    assert "hid" not in topics(target)
+    target.run("produce", "menu", "soup")
+
+
 def test_a_running_link_leaves_out_a_new_protected_topic_and_copies_the_others(stage, start_node):
     source = start_node(name="source")
     standby = start_node(name="standby")
