@@ -97,7 +97,8 @@ pub enum ClusterCommand {
     ///
     /// With `on`, an unauthenticated client can do nothing, and a user can do only what ACLs allow (see `flotilla
     /// acl`). With `off`, every client can do whatever no ACL denies. A new cluster with certificates on a network
-    /// starts with `on`. Any other cluster must have a superuser first.
+    /// starts with `on`. In any other cluster, first run `flotilla cluster superuser NAME`, unless you have chosen
+    /// `off` before: the admin token is then enough.
     Access {
         /// Whether clients must authenticate.
         #[arg(value_name = "on|off", value_parser = ["on", "off"], ignore_case = true)]

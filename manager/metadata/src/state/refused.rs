@@ -372,7 +372,7 @@ pub enum AccessRefused {
     #[error("there would be too many ACLs: use prefixes and '*', or raise max.metadata.entries")]
     TooManyRules,
     /// No user could undo it.
-    #[error("no superuser would be left: add a superuser first, with `flotilla cluster superuser NAME`")]
+    #[error("access control would be on with no superuser: first run `flotilla cluster superuser NAME`")]
     NoSuperuser,
     /// There are as many quotas as possible.
     #[error("there would be too many quotas: use defaults, or raise max.metadata.entries")]
