@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::diff::TopicDiff;
 use crate::link::{Error, Link};
 
-/// How often a running link checks that a topic is still open at the source, which may log each check as a failed login.
+/// How often a link checks that a topic is still open at the source, which may log each check as a failed login.
 const RECHECK: Duration = Duration::from_secs(60);
 
 /// The topics that a running link has last found open at the source.

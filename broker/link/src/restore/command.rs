@@ -9,6 +9,7 @@ use broker_client::{Client, Error};
 use broker_core::protocol::ConfigResource;
 use flotilla_ops::table::count;
 use futures_util::future::LocalBoxFuture;
+use manager_metadata::access::ONLY_SUPERUSERS;
 use manager_metadata::configs::table::{LINK_SOURCE, ORIGIN};
 
 use super::exposure;
@@ -94,6 +95,12 @@ impl Restore {
         if has_settings {
             report.failures.extend(settings::restore_configs(&self.client, &self.backup.catalog).await);
         }
+        if report.failures.iter().any(|failure| failure.contains(ONLY_SUPERUSERS)) {
+            let remedy = "run `flotilla cluster superuser NAME`, and restore as that user";
+            report.failures.push(remedy.to_owned());
+            return Ok(Report { is_refused: true, ..report });
+        }
+
         let is_configured = report.failures.is_empty();
         for name in &unusable {
             topics::delete(&self.client, name).await?;

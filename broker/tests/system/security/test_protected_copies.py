@@ -116,6 +116,21 @@ def test_the_acls_of_a_backup_do_not_lock_its_restore_out(stage, start_node):
     target.run("produce", "menu", "soup")
 
 
+def test_a_restore_that_needs_a_superuser_refuses_before_it_copies(stage, start_node):
+    bucket = Directory(stage.dir / "bucket")
+    source = start_node("--bucket", bucket.url, "--backup-interval", "1s", name="source")
+    target = start_node(name="target")
+
+    source.run("cluster", "config", "set", "connections.max.reauth.ms=600000")
+    source.run("topic", "create", "menu", "--partitions", 1)
+    source.run("produce", "menu", "soup of the day")
+    until("the backup is complete", lambda: bucket.holders("soup of the day") and bucket.check().code == 0, 60)
+
+    refusal = target.run("restore", "--bucket", bucket.url, check=False).stderr
+    assert "changed nothing" in refusal and "flotilla cluster superuser NAME" in refusal, refusal
+    assert "menu" not in topics(target)
+
+
 def test_a_running_link_leaves_out_a_new_protected_topic_and_copies_the_others(stage, start_node):
     source = start_node(name="source")
     standby = start_node(name="standby")
