@@ -2,7 +2,8 @@
 
 `fixtures` has an archive for each release. Its processes were killed, so their journals hold records. Never change an
 archive. For a new release, `E2E_WRITE_FIXTURE=0.2.0 .ci/e2e old-disks` adds one of each kind. stored_state.py describes
-the kind `nodes`, and stored_jobs.py the kind `jobs`. The point `old-bucket` writes and reads the kind `bucket`.
+the kind `nodes`, stored_jobs.py the kind `jobs`, and stored_queues.py the kind `states`.
+The point `old-bucket` writes and reads the kind `bucket`.
 """
 
 import json
@@ -15,6 +16,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 import migration
 import replicas
 import stored_jobs
+import stored_queues
 import stored_state
 from cluster import Cluster
 from points.atms import Bank
@@ -37,7 +39,7 @@ def play(_, report):
         return
     migration.check(report)
     if release := os.environ.get("E2E_WRITE_FIXTURE"):
-        for name, write in (("queue", _write_queue), ("bank", _write_bank), ("nodes", stored_state.write), ("jobs", stored_jobs.write)):
+        for name, write in (("queue", _write_queue), ("bank", _write_bank), ("nodes", stored_state.write), ("jobs", stored_jobs.write), ("states", stored_queues.write)):
             with Stage("fixture") as stage:
                 write(stage)
                 stage.kill_all()
@@ -45,7 +47,7 @@ def play(_, report):
     release = run([binary("broker"), "--version"], check=True).stdout.split()[1]
     for name in ("queue", "bank"):
         report.check(f"the {name} of {release} has a fixture", (FIXTURES / f"{name}-{release}.tar.xz").exists())
-    for name, read in (("queue", _read_queue), ("bank", _read_bank), ("nodes", stored_state.read), ("jobs", stored_jobs.read)):
+    for name, read in (("queue", _read_queue), ("bank", _read_bank), ("nodes", stored_state.read), ("jobs", stored_jobs.read), ("states", stored_queues.read)):
         for fixture in sorted(FIXTURES.glob(f"{name}-*")):
             with Stage("fixture") as stage, tarfile.open(fixture) as archive:
                 archive.extractall(stage.dir)
