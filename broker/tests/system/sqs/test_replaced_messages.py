@@ -47,6 +47,7 @@ def test_messages_that_reuse_an_id_all_return(node, queue):
         node.run("topic", "alter", "f.fifo", f"--config=job.id.window.ms={milliseconds}")
 
     def forget_ids():
+        until("the id is counted", lambda: node.metric("flotilla_job_ids") == 1, WITHIN, every=0.5)
         set_window(1000)
         until("the ids are forgotten", lambda: node.metric("flotilla_job_ids") == 0, WITHIN, every=0.5)
         set_window(300_000)
