@@ -140,7 +140,7 @@ def _secured(plain: str, report: Report) -> None:
         consume = ("consume", "secrets", "--from-beginning")
         until("a profile gets in", lambda: flotilla(plain, *consume) == "text\n", WITHIN, every=0.5, ignoring=NOT_YET)
         running.kill()
-        _logins(Link(stage, cluster.bootstrap, plain), certs, secret, report)
+        _logins(Link(stage, cluster.bootstrap, plain, "--allow-anonymous"), certs, secret, report)
 
         for operation in ("create", "write", "describe-configs", "alter-configs"):
             secured("acl", "allow", "writer", operation, "--topic", "orders")

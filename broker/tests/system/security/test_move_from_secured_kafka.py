@@ -198,7 +198,8 @@ def _move(nodes, source):
         nodes.run("user", "create", user, "--new-password-file", passwords[user])
 
     link = ["--from", source, "--from-user", "mover", "--from-password-file", passwords["mover"], "--acls"]
-    warnings = "\n".join(json.loads(nodes.run("link", "run", "--dry-run", "--json", *link).stdout)["warnings"])
+    preview = nodes.run("link", "run", "--dry-run", "--json", "--allow-anonymous", *link)
+    warnings = "\n".join(json.loads(preview.stdout)["warnings"])
     assert "User:CN=bob match no client" in warnings and "ssl.principal.mapping.rules=DEFAULT" in warnings
     assert "request_percentage=12.5 (no effect in Flotilla)" in warnings
 
