@@ -93,7 +93,7 @@ impl Gateway {
     pub fn check_account_change(&self, principal: &Principal) -> Result<(), HttpError> {
         if let Principal::Client(session) = principal
             && self.auth.authenticator.guards_accounts
-            && session.is_stranger()
+            && session.is_remote_anonymous()
         {
             self.auth.audit.denied_change(None, session.peer, ACCOUNTS_NEED_LOGIN);
             return Err(SecurityError::NoLogin.into());

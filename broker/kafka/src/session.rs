@@ -167,7 +167,7 @@ impl Session {
 
     /// Whether the client has no login, and is on another machine. A client on this machine connects from a loopback
     /// address, or from the very address that it connects to.
-    pub fn is_stranger(&self) -> bool {
+    pub fn is_remote_anonymous(&self) -> bool {
         let from = self.peer.ip().to_canonical();
         let is_local = from.is_loopback() || from == self.listener.ip().to_canonical();
 

@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_required_login_closes_the_pages_of_an_open_cluster_to_strangers() {
+    async fn a_required_login_closes_the_pages_of_an_open_cluster_to_anonymous_clients() {
         let [open, _] = gates();
         let auth = open.requiring_login(true);
         let sees = async |owner| {

@@ -84,7 +84,10 @@ impl<'a> Call<'a> {
     /// Checks whether the client may change users or ACLs.
     pub(super) async fn may_change_access(&mut self) -> Result<(), SecurityError> {
         // With access control, the ACLs of `ANONYMOUS` decide.
-        if !self.access.is_on() && self.context.authenticator.guards_accounts && self.session.is_stranger() {
+        if !self.access.is_on()
+            && self.context.authenticator.guards_accounts
+            && self.session.is_remote_anonymous()
+        {
             self.authorizer.audit_change(ACCOUNTS_NEED_LOGIN);
             return Err(SecurityError::NoLogin);
         }
