@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_core::link::LinkState;
-use broker_core::protocol::tags::{FIND_ID_TAG, KEEP_BYTES_TAG, LINK_TAG};
+use broker_core::link::{CutStatus, LinkState, SourceCut};
+use broker_core::protocol::tags::{CUT_TAG, FIND_ID_TAG, KEEP_BYTES_TAG, LINK_TAG};
 use broker_core::record::Isolation;
 use broker_core::record::named::IdHash;
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use futures_util::future::{join, join_all};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse as Answer;
-use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
+use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, ListTransactionsRequest};
 
 use crate::api::{TopicPartition, text};
 use crate::client::Client;
@@ -37,8 +37,10 @@ pub enum OffsetSpec {
     Time(i64),
     /// The last one from which on the partition has this many bytes. Only Flotilla knows it.
     KeepingBytes(u64),
-    /// The end, with the state of the partition's link: see [`Client::link_states`].
+    /// The last stable offset, with the state of the partition's link: see [`Client::link_states`].
     Link,
+    /// The end, with the cuts of the partition: see [`Client::cut_statuses`].
+    Cuts,
     /// The end, with the job that has a deduplication id.
     Id(IdHash),
 }
@@ -56,6 +58,7 @@ impl OffsetSpec {
             Self::LocalStart => wanted.with_timestamp(-4),
             Self::End | Self::LastStable => wanted.with_timestamp(-1),
             Self::Link => wanted.with_timestamp(-1).with_unknown_tagged_field(LINK_TAG, Bytes::new()),
+            Self::Cuts => wanted.with_timestamp(-1).with_unknown_tagged_field(CUT_TAG, Bytes::new()),
             Self::Id(id) => wanted
                 .with_timestamp(-1)
                 .with_unknown_tagged_field(FIND_ID_TAG, Bytes::copy_from_slice(&id.0)),
@@ -198,8 +201,39 @@ impl Client {
 
     /// How far a link has come in each of these partitions. `None` for one to which no link has written.
     pub async fn link_states(&self, partitions: &[TopicPartition]) -> Found<Option<LinkState>> {
-        let answers = self.answers(partitions, OffsetSpec::Link).await;
-        answers.map(|answer| serde_json::from_slice(answer.unknown_tagged_fields.get(&LINK_TAG)?).ok())
+        self.stable_link_states(partitions).await.map(|(state, _)| *state)
+    }
+
+    /// The same, each with the last stable offset of the partition.
+    pub async fn stable_link_states(&self, partitions: &[TopicPartition]) -> Found<(Option<LinkState>, i64)> {
+        let state =
+            |answer: &Answer| serde_json::from_slice(answer.unknown_tagged_fields.get(&LINK_TAG)?).ok();
+        self.answers(partitions, OffsetSpec::Link).await.map(|answer| (state(answer), answer.offset))
+    }
+
+    /// The cuts of each of these partitions. A broker that knows no cuts reports the default.
+    pub async fn cut_statuses(&self, partitions: &[TopicPartition]) -> Found<CutStatus> {
+        let status =
+            |answer: &Answer| serde_json::from_slice(answer.unknown_tagged_fields.get(&CUT_TAG)?).ok();
+        self.answers(partitions, OffsetSpec::Cuts).await.map(|answer| status(answer).unwrap_or_default())
+    }
+
+    /// Takes a [cut](broker_core::cut) of a Flotilla cluster. `readable` is any topic that the client may read.
+    ///
+    /// # Errors
+    /// Also if a broker or a coordinator is unavailable.
+    pub async fn take_cut(&self, readable: &str) -> Result<SourceCut, Error> {
+        let tag = Bytes::copy_from_slice(readable.as_bytes());
+        let response = self
+            .call_any(&ListTransactionsRequest::default().with_unknown_tagged_field(CUT_TAG, tag))
+            .await?;
+        Error::check(response.error_code, None)?;
+
+        let outcome: Option<Result<SourceCut, String>> =
+            response.unknown_tagged_fields.get(&CUT_TAG).and_then(|tag| serde_json::from_slice(tag).ok());
+        let outcome = outcome.ok_or_else(|| ErrorKind::Omitted { name: "a cut".to_owned() })?;
+        let error = ResponseError::CoordinatorNotAvailable;
+        outcome.map_err(|why| ErrorKind::Response { error, message: Some(why) }.into())
     }
 
     pub(crate) async fn answers(&self, partitions: &[TopicPartition], spec: OffsetSpec) -> Found<Answer> {
@@ -338,7 +372,7 @@ impl Client {
         });
         ListOffsetsRequest::default()
             .with_replica_id(if self.allows_stale_offsets { DEBUGGING } else { CONSUMER })
-            .with_isolation_level((spec == OffsetSpec::LastStable).into())
+            .with_isolation_level(matches!(spec, OffsetSpec::LastStable | OffsetSpec::Link).into())
             .with_topics(topics.collect())
     }
 }

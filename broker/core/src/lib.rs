@@ -4,6 +4,7 @@
 //!
 //! - [`protocol`]: the numbers that the broker and the client share.
 //! - [`record`]: record batches as bytes.
+//! - [`cut`]: the transactions that a cluster had committed at one moment.
 //! - [`link`]: how a partition follows one of another cluster.
 //! - [`service`]: the traits through which the protocol reaches a broker. Start here.
 //! - [`participant`]: the rules by which partitions and groups take part in transactions.
@@ -13,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 pub mod clock;
+pub mod cut;
 pub mod link;
 pub mod participant;
 pub mod partition;

@@ -8,7 +8,7 @@ use kafka_protocol::ResponseError;
 use manager_metadata::configs::table::LINK_PROBLEMS;
 
 use crate::groups::Ends;
-use crate::inventory::{Inventory, TOPICS_AT_ONCE, Topic, stores_origins};
+use crate::inventory::{Inventory, TOPICS_AT_ONCE, Topic, has_cuts, stores_origins};
 use crate::link::{Error, Link};
 use crate::origin::{Origin, Stage};
 use crate::report::{Difference, Kind};
@@ -41,6 +41,8 @@ pub(crate) struct TopicDiff {
     pub(crate) cluster: String,
     /// Whether the destination has feature level 11.
     pub(crate) has_origins: bool,
+    /// Whether both clusters have feature level 15.
+    pub(crate) has_cuts: bool,
     /// Whether any chosen topic of the destination is a promoted copy from this source.
     pub(crate) has_promoted: bool,
     /// They have no copy yet.
@@ -101,6 +103,18 @@ impl TopicDiff {
         shared.collect()
     }
 
+    /// Whether a linked topic gets cuts. The cuts of a source know nothing of a topic that is itself an unfinished
+    /// copy.
+    pub(crate) fn has_cuts_of(&self, name: &str) -> bool {
+        self.has_cuts && self.linked.get(name).is_some_and(|pair| pair.source.source().is_none())
+    }
+
+    /// Whether the link will never copy this topic unless someone acts. The status names such a topic, and neither
+    /// positions nor cuts wait for it.
+    pub(crate) fn is_left_out(&self, name: &str) -> bool {
+        self.conflicts.contains_key(name) || self.orphaned.contains_key(name) || self.deleted.contains(name)
+    }
+
     fn add_conflict(&mut self, name: &str, why: &str) {
         self.conflicts.insert(name.to_owned(), format!("topic '{name}' {why}. {REMEDY}"));
     }
@@ -110,7 +124,9 @@ impl Link {
     pub(crate) async fn diff(&self) -> Result<TopicDiff, Error> {
         let (source, mut destination) = self.inventories().await?;
         let has_origins = stores_origins(&self.destination).await.map_err(Error::Destination)?;
-        let mut diff = TopicDiff { cluster: source.cluster, has_origins, ..TopicDiff::default() };
+        let has_cuts = has_cuts(&self.destination).await.map_err(Error::Destination)?
+            && has_cuts(&self.source).await.map_err(Error::Source)?;
+        let mut diff = TopicDiff { cluster: source.cluster, has_origins, has_cuts, ..TopicDiff::default() };
 
         for (name, topic) in &destination.topics {
             let is_foreign = topic.source().is_some_and(|(cluster, _)| cluster != diff.cluster);

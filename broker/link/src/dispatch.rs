@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use broker_client::retry::RetryPolicy;
 use kafka_protocol::messages::{BrokerId, MetadataResponse};
+use manager_metadata::configs::table::REMOTE_STORAGE_ENABLE;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -36,6 +37,8 @@ impl TopicDiff {
             id: copy.id,
             partitions: copy.partitions,
             delete_retention_ms: delete_retention_ms(source),
+            // Unstable records stay on the disks, which need not have room for the history of a tiered topic.
+            begins_with_cut: self.has_cuts_of(name) && copy.config(&REMOTE_STORAGE_ENABLE) != Some("true"),
         });
         topics.map(|topic| (topic.name.clone(), Arc::new(topic))).collect()
     }
@@ -68,6 +71,7 @@ impl Link {
         &self,
         mut diffs: watch::Receiver<Arc<TopicDiff>>,
         log_starts: watch::Receiver<LogStarts>,
+        has_transactions: Arc<Notify>,
     ) {
         // A worker goes on with its other partitions instead of waiting for one.
         let once = RetryPolicy::ONCE;
@@ -94,7 +98,13 @@ impl Link {
                 for (lane, partitions) in lanes {
                     let assignments = workers.entry(lane).or_insert_with(|| {
                         let (sender, receiver) = watch::channel(Assignment::default());
-                        let worker = Worker::new(link.clone(), lane.0, is_stale.clone(), log_starts.clone());
+                        let worker = Worker::new(
+                            link.clone(),
+                            lane.0,
+                            is_stale.clone(),
+                            has_transactions.clone(),
+                            log_starts.clone(),
+                        );
                         tasks.spawn(worker.run(receiver));
                         sender
                     });

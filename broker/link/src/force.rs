@@ -1,4 +1,4 @@
-//! `link promote --force`: promotes copies as they are, and reports what the destination knows that they lack.
+//! `link promote --force`: promotes copies without a comparison, and reports what the destination knows that they lack.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,13 +7,14 @@ use broker_core::link::LinkState;
 use broker_core::record::now_ms;
 use broker_core::service::group::GroupType;
 
+use crate::cuts::{Ending, end_at_cut, keep_all};
 use crate::filter::Filter;
 use crate::groups::{Groups, configs_warning, repeats_warning};
 use crate::inventory::{Inventory, cluster_id, stores_origins};
 use crate::link::Error;
 use crate::origin::{Lacks, Origin, Stage};
 use crate::promote::Promotion;
-use crate::report::{Difference, Kind, Report};
+use crate::report::{Difference, Kind, Report, named};
 use crate::status::{Status, TopicStatus, status};
 use crate::unlink::unlink;
 use crate::verify::missed;
@@ -28,7 +29,8 @@ pub enum ChosenSource {
     At(Client, Vec<String>),
 }
 
-/// Promotes the chosen linked topics as they are.
+/// Promotes the chosen linked topics without their source. Their transactions end at the newest cut, unless
+/// `allows_partial_transactions` is set.
 ///
 /// # Errors
 /// If it is not clear which copies belong to the source, or if the destination refuses. Some topics may be promoted then.
@@ -36,6 +38,7 @@ pub async fn force_promote(
     destination: &Client,
     topics: &Filter,
     source: ChosenSource,
+    allows_partial_transactions: bool,
 ) -> Result<Promotion, Error> {
     let mut status = status(destination, topics).await?;
     let has_origins = stores_origins(destination).await.map_err(Error::Destination)?;
@@ -54,7 +57,10 @@ pub async fn force_promote(
         ))]);
     }
     if !status.topics.is_empty() {
-        report.warnings.push(general_warning(&report));
+        let ending = end_transactions(destination, &status, allows_partial_transactions).await;
+        let ending = ending.map_err(Error::NoCut)?;
+        report.warnings.extend(transaction_warnings(&ending));
+        report.warnings.push(general_warning(&report, &ending));
         report.warnings.extend(separate_links(destination, &status).await?);
         report.warnings.extend(queue_warnings(destination, &status).await);
     }
@@ -67,6 +73,46 @@ pub async fn force_promote(
         .await
         .map_err(Error::Destination)?;
     Ok(Promotion { topics: status.topics.into_iter().map(|topic| topic.name).collect(), report })
+}
+
+/// The cuts of different sources have nothing to do with each other.
+async fn end_transactions(
+    destination: &Client,
+    status: &Status,
+    allows_partial: bool,
+) -> Result<Ending, broker_client::Error> {
+    if allows_partial {
+        keep_all(destination, status.topics.iter().flat_map(TopicStatus::copies).collect()).await?;
+        return Ok(Ending { may_be_partial: true, ..Ending::default() });
+    }
+
+    let mut all = Ending::default();
+    for source in status.topics.iter().map(|topic| &topic.source).collect::<BTreeSet<_>>() {
+        let topics: Vec<_> = status.topics.iter().filter(|topic| topic.source == *source).collect();
+        let ending = end_at_cut(destination, &topics).await?;
+        all.may_be_partial |= ending.may_be_partial;
+        all.shortened.extend(ending.shortened);
+        all.active_groups.extend(ending.active_groups);
+    }
+    Ok(all)
+}
+
+fn transaction_warnings(ending: &Ending) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if !ending.shortened.is_empty() {
+        let topics = named(&Vec::from_iter(ending.shortened.iter().cloned()), "topic");
+        warnings.push(format!(
+            "the transactions after the newest cut are left out of {topics}, so that each is whole"
+        ));
+    }
+    if !ending.active_groups.is_empty() {
+        let groups = named(&ending.active_groups, "group");
+        warnings.push(format!(
+            "the offsets of {groups} could not be moved to the cut, because of members in the destination cluster. An \
+             exactly-once program may repeat work"
+        ));
+    }
+    warnings
 }
 
 /// The id of the chosen cluster. `None` for all clusters.
@@ -196,12 +242,16 @@ fn accepted(difference: Difference) -> Difference {
     Difference { is_accepted: true, ..difference }
 }
 
-fn general_warning(report: &Report) -> String {
+fn general_warning(report: &Report, ending: &Ending) -> String {
     let has = |kind| report.differences.iter().any(|it| it.kind == kind);
+    let repeats = match ending.may_be_partial {
+        true => {
+            "a transaction may have been copied to only some of its partitions, and groups may read records again"
+        }
+        false => "groups that commit outside transactions may read records again",
+    };
     let mut warning =
-        "a transaction may have been copied to only some of its partitions, and groups may read records \
-        again. A group that was created just before the link stopped copying has no offsets"
-            .to_owned();
+        format!("{repeats}. A group that was created just before the link stopped copying has no offsets");
     if has(Kind::Missing) {
         warning.push_str(". A program whose output topic or offsets were not copied may skip work");
     }

@@ -7,7 +7,7 @@ use broker_client::offsets::partitions;
 use broker_client::{Client, Error, TopicPartition, text};
 use broker_core::protocol::{ConfigResource, ConfigSource};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{ApiVersionsRequest, BrokerId, MetadataResponse};
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, BrokerId, MetadataResponse};
 use manager_metadata::FeatureLevel;
 use manager_metadata::configs::ConfigDef;
 use manager_metadata::configs::table::{CLEANUP_POLICY, LINK_SOURCE};
@@ -41,6 +41,11 @@ pub(crate) struct Topic {
 impl Topic {
     pub(crate) fn partitions(&self, name: &str) -> Vec<TopicPartition> {
         partitions(name, 0..self.partitions)
+    }
+
+    /// Its partitions, each with the id of the topic.
+    pub(crate) fn copies(&self, name: &str) -> Vec<(TopicPartition, Uuid)> {
+        self.partitions(name).into_iter().map(|at| (at, self.id)).collect()
     }
 
     pub(crate) fn config(&self, config: &ConfigDef) -> Option<&str> {
@@ -120,10 +125,7 @@ fn configs(entries: &[ConfigEntry]) -> Configs {
 
 /// Whether a cluster has feature level 11, which stores origins. A cluster in the middle of an upgrade does not.
 pub(crate) async fn stores_origins(client: &Client) -> Result<bool, Error> {
-    let request = ApiVersionsRequest::default()
-        .with_client_software_name(text("flotilla"))
-        .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
-    let versions = client.call_any(&request).await?;
+    let versions = versions(client).await?;
 
     // A new cluster begins at level 1, and the creation of a topic waits until the level has risen.
     let needed = FeatureLevel::TIMELINES.as_u16() as i16;
@@ -131,4 +133,18 @@ pub(crate) async fn stores_origins(client: &Client) -> Result<bool, Error> {
     let mut finalized = versions.finalized_features.iter().filter(|it| it.name.as_str() == FEATURE);
     Ok(supported.any(|it| it.max_version >= needed)
         && !finalized.any(|it| it.max_version_level == needed - 1))
+}
+
+/// Whether a cluster is Flotilla at feature level 15, which takes and stores cuts.
+pub(crate) async fn has_cuts(client: &Client) -> Result<bool, Error> {
+    let needed = FeatureLevel::CUTS.as_u16() as i16;
+    let finalized = versions(client).await?.finalized_features;
+    Ok(finalized.iter().any(|it| it.name.as_str() == FEATURE && it.max_version_level >= needed))
+}
+
+async fn versions(client: &Client) -> Result<ApiVersionsResponse, Error> {
+    let request = ApiVersionsRequest::default()
+        .with_client_software_name(text("flotilla"))
+        .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
+    client.call_any(&request).await
 }

@@ -10,6 +10,7 @@
 //! | `dispatch`, `worker`, `start` | copies the records: a few workers for each leader at the source |
 //! | `requests`, `pacer`, `reader` | fetches records within the rate limit and the source's quota |
 //! | `groups`, `acls` | copies the positions of groups, and ACLs |
+//! | `cuts` | keeps the transactions of the copy whole |
 //! | `problems` | stores what a running link cannot copy, for the status |
 //! | `verify`, `report` | compares the clusters, and names each difference |
 //! | `run`, `preview`, `status`, `promote`, `force`, `copy_back` | the commands |
@@ -22,6 +23,7 @@
 mod acls;
 mod configs;
 mod copy_back;
+mod cuts;
 mod diff;
 mod dispatch;
 mod exposure;

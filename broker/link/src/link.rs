@@ -54,6 +54,9 @@ pub enum Error {
     /// A request to the cluster of the copy has failed.
     #[error(transparent)]
     Destination(broker_client::Error),
+    /// A forced promotion cannot choose the transactions to keep.
+    #[error("cannot end the transactions at a cut: {0}")]
+    NoCut(broker_client::Error),
     /// Both clients reach one cluster.
     #[error("the source and the destination are the same cluster")]
     SameCluster,

@@ -31,12 +31,13 @@ const POLL: Duration = Duration::from_secs(1);
 pub(crate) enum Reporter {
     Topics,
     Groups,
+    Cuts,
 }
 
 /// The problems that the loops of one link have found.
 #[derive(Default)]
 pub(crate) struct Board {
-    posted: Mutex<[Posted; 2]>,
+    posted: Mutex<[Posted; 3]>,
     /// The topics on which this link may have stored problems, and whether each topic was linked.
     carriers: Mutex<BTreeMap<String, bool>>,
 }
@@ -199,6 +200,7 @@ mod tests {
         let board = Board::default();
         let round = |problems: &[&str]| {
             board.post(Reporter::Topics, Vec::new());
+            board.post(Reporter::Cuts, Vec::new());
             board.post(Reporter::Groups, problems.iter().map(|it| (*it).to_owned()).collect());
             board.problems(&TopicDiff::default())
         };

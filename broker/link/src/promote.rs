@@ -12,6 +12,7 @@ use broker_core::service::group::GroupType;
 use futures_util::future::LocalBoxFuture;
 use tokio::time::{Instant, sleep_until};
 
+use crate::cuts::keep_all;
 use crate::diff::TopicDiff;
 use crate::groups::{Copier, Groups, is_from_link};
 use crate::link::{Error, Link};
@@ -82,6 +83,9 @@ impl Link {
         }
 
         let topics = self.with_origins(&diff, &report);
+        let linked = diff.linked.iter().map(|(name, pair)| (name, &pair.copy)).chain(&diff.orphaned);
+        let copied = linked.flat_map(|(name, copy)| copy.copies(name));
+        keep_all(&self.destination, copied.collect()).await.map_err(Error::Destination)?;
         unlink(&self.destination, &topics).await.map_err(Error::Destination)?;
         for (name, number) in self.grown(&mut copies, &mut report).await {
             let text = format!(

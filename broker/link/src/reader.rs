@@ -7,7 +7,7 @@ use broker_client::offsets::OffsetSpec;
 use broker_client::retry::{Retriable, Retry, RetryPolicy};
 use broker_client::{Client, Error, ErrorKind, TopicPartition};
 use broker_core::link::Fetched;
-use broker_core::record::{Batch, BatchError, Batches, CHUNK_BYTES, Chunk, Offset};
+use broker_core::record::{Batch, BatchError, Batches, CHUNK_BYTES, Chunk, Isolation, Offset};
 use uuid::Uuid;
 
 use crate::pacer::Pacer;
@@ -23,6 +23,7 @@ pub(crate) struct Reader {
     client: Client,
     pacer: Pacer,
     partition: Partition,
+    isolation: Isolation,
 }
 
 impl Reader {
@@ -30,7 +31,12 @@ impl Reader {
     pub(crate) fn new(client: &Client, pacer: &Pacer, (name, number): &TopicPartition, id: Uuid) -> Self {
         let topic = Arc::new(LinkedTopic::by_id(name, id, number + 1));
         let partition = Partition { topic, number: *number, leader_epoch: -1 };
-        Self { client: client.clone(), pacer: pacer.clone(), partition }
+        Self { client: client.clone(), pacer: pacer.clone(), partition, isolation: Isolation::ReadCommitted }
+    }
+
+    /// For a linked topic: also reads the transactions that wait for a cut.
+    pub(crate) fn including_unstable(self) -> Self {
+        Self { isolation: Isolation::ReadUncommitted, ..self }
     }
 
     /// Fetches about a megabyte. It does not wait for new records.
@@ -90,7 +96,7 @@ impl Reader {
         let (topic, partition) = self.partition.key();
         let leader =
             self.partition.leader_in(&self.client).ok_or(ErrorKind::NoLeader { topic, partition })?;
-        let limits = FetchLimits { max_bytes: CHUNK_BYTES, wait: Duration::ZERO };
+        let limits = FetchLimits { max_bytes: CHUNK_BYTES, wait: Duration::ZERO, isolation: self.isolation };
 
         let mut answers =
             requests::fetch(&self.client, &self.pacer, leader, &[(&self.partition, from)], limits).await?;

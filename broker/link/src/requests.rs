@@ -34,12 +34,21 @@ pub(crate) struct LinkedTopic {
     pub(crate) partitions: i32,
     /// That of the source, if the topic is compacted.
     pub(crate) delete_retention_ms: Option<u64>,
+    /// Whether even the first copied transactions wait for a cut.
+    pub(crate) begins_with_cut: bool,
 }
 
 impl LinkedTopic {
     /// For requests that go to a single cluster, in which the topic has this id.
     pub(crate) fn by_id(name: &str, id: Uuid, partitions: i32) -> Self {
-        Self { name: name.to_owned(), source_id: id, id, partitions, delete_retention_ms: None }
+        Self {
+            name: name.to_owned(),
+            source_id: id,
+            id,
+            partitions,
+            delete_retention_ms: None,
+            begins_with_cut: false,
+        }
     }
 }
 
@@ -68,6 +77,8 @@ impl Partition {
 pub(crate) struct FetchLimits {
     pub(crate) max_bytes: usize,
     pub(crate) wait: Duration,
+    /// A copy has no aborted records, and may be read beyond its last stable offset.
+    pub(crate) isolation: Isolation,
 }
 
 /// The answer for each partition, in the order of the request.
@@ -85,6 +96,11 @@ pub(crate) fn is_omitted(error: &Error) -> bool {
 
 pub(crate) fn is_out_of_range(error: &Error) -> bool {
     error.code() == Some(ResponseError::OffsetOutOfRange)
+}
+
+/// Whether a copy has refused a step or a command, because another link was faster or the topic is being promoted.
+pub(crate) fn is_late(error: &Error) -> bool {
+    matches!(error.code(), Some(ResponseError::OffsetOutOfRange | ResponseError::PolicyViolation))
 }
 
 /// Puts the answers of a response, each with its error code, in the order of these keys.
@@ -158,7 +174,7 @@ pub(crate) async fn fetch(
         .with_max_wait_ms(limits.wait.as_millis() as i32)
         .with_min_bytes(1)
         .with_max_bytes(i32::try_from(max_bytes).unwrap_or(i32::MAX))
-        .with_isolation_level(Isolation::ReadCommitted as i8)
+        .with_isolation_level(limits.isolation as i8)
         .with_session_epoch(-1)
         .with_topics(topics.collect());
     let asked_ms = now_ms();
@@ -173,11 +189,16 @@ pub(crate) async fn fetch(
     let mut found = HashMap::new();
     for topic in &response.responses {
         for it in &topic.partitions {
+            let is_committed = limits.isolation == Isolation::ReadCommitted;
             let fetched = Fetched {
                 batches: it.records.clone().unwrap_or_default(),
                 visibility: visibility(it),
                 log_start: Offset::new(it.log_start_offset),
-                last_stable: Offset::new(it.last_stable_offset),
+                last_stable: Offset::new(if is_committed {
+                    it.last_stable_offset
+                } else {
+                    it.high_watermark
+                }),
                 high_watermark: Offset::new(it.high_watermark),
                 asked_ms,
             };

@@ -10,9 +10,10 @@ use broker_client::retry::{Retriable, Retry};
 use broker_core::link::{LinkState, LinkStop, LinkTotals};
 use broker_core::record::now_ms;
 use futures_util::future::LocalBoxFuture;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
+use crate::cuts::keep_all;
 use crate::diff::{Promoted, TopicDiff};
 use crate::exposure::Checked;
 use crate::groups::LogStarts;
@@ -57,9 +58,11 @@ impl Link {
 
         let (sender, diffs) = watch::channel(Arc::new(first));
         let (release, log_starts) = watch::channel(LogStarts::new());
+        let has_transactions = Arc::new(Notify::new());
         tokio::join!(
             self.follow_topics(sender, checked, board),
-            self.dispatch(diffs.clone(), log_starts),
+            self.dispatch(diffs.clone(), log_starts, has_transactions.clone()),
+            self.follow_cuts(diffs.clone(), &has_transactions, board),
             self.follow_groups(diffs.clone(), release, board),
             self.publish_problems(diffs.clone(), board),
             self.show_progress(diffs),
@@ -133,6 +136,9 @@ impl Link {
         self.align_copies(diff, changes).await;
         self.stop_copies(&diff.orphaned, LinkStop::TopicGone).await;
         self.stop_copies(&diff.denied, LinkStop::Denied).await;
+        // No further cut lists a deleted topic. The next round repeats what has failed.
+        let orphans = diff.orphaned.iter().flat_map(|(name, copy)| copy.copies(name));
+        let _ = keep_all(&self.destination, orphans.collect()).await;
 
         let mut failures = std::mem::take(&mut changes.failures);
         failures.extend(self.copy_acls(diff).await);

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use broker_client::Client;
+use broker_client::offsets::partitions;
+use broker_client::{Client, TopicPartition};
 use broker_core::link::{LinkState, LinkTotals, problems};
 use broker_core::record::now_ms;
 use manager_metadata::configs::table::LINK_PROBLEMS;
+use uuid::Uuid;
 
 use crate::filter::Filter;
 use crate::inventory::Inventory;
@@ -32,11 +34,20 @@ pub struct TopicStatus {
     pub source: String,
     /// The state of each partition. `None` if its leader has not answered.
     pub partitions: Vec<Option<LinkState>>,
+    /// The age of the newest cut in milliseconds. 0 if no copied transaction waits for a cut.
+    pub cut_age_ms: u64,
+    pub(crate) id: Uuid,
     /// `None` for the topic of an unfinished restore.
     pub(crate) origin: Option<Origin>,
 }
 
 impl TopicStatus {
+    /// Its partitions, each with the id of the topic.
+    pub(crate) fn copies(&self) -> Vec<(TopicPartition, Uuid)> {
+        let all = partitions(&self.name, (0..).take(self.partitions.len()));
+        all.into_iter().map(|at| (at, self.id)).collect()
+    }
+
     /// Why some partitions do not go on, by their numbers.
     pub fn stops(&self) -> impl Iterator<Item = (usize, String)> {
         self.partitions.iter().enumerate().filter_map(|(number, state)| match state {
@@ -72,15 +83,19 @@ pub async fn status(destination: &Client, topics: &Filter) -> Result<Status, Err
     inventory.topics.retain(|_, topic| topic.source().is_some());
     let partitions: Vec<_> =
         inventory.topics.iter().flat_map(|(name, topic)| topic.partitions(name)).collect();
-    let states = destination.with_stale_offsets().link_states(&partitions).await.known;
+    let client = destination.with_stale_offsets();
+    let (states, cuts) = tokio::join!(client.link_states(&partitions), client.cut_statuses(&partitions));
+    let cut_age_ms = |at: &TopicPartition| Some(cuts.known.get(at)?.age_ms(now_ms()));
     let status = inventory.topics.iter().map(|(name, topic)| TopicStatus {
         name: name.clone(),
         source: topic.source().unwrap_or_default().0.to_owned(),
         partitions: topic
             .partitions(name)
             .iter()
-            .map(|at| Some(states.get(at)?.unwrap_or_default()))
+            .map(|at| Some(states.known.get(at)?.unwrap_or_default()))
             .collect(),
+        cut_age_ms: topic.partitions(name).iter().filter_map(cut_age_ms).max().unwrap_or(0),
+        id: topic.id,
         origin: Origin::of(topic).filter(|_| !Origin::is_of_restore(topic)),
     });
     Ok(Status { topics: status.collect(), problems, promoted })

@@ -10,8 +10,8 @@ use std::time::Duration;
 use broker_client::offsets::OffsetSpec;
 use broker_client::retry::{Retriable, Retry};
 use broker_client::{Error, TopicPartition};
-use broker_core::link::{CatchUp, CopyStep, LinkState, LinkStop};
-use broker_core::record::{Offset, now_ms};
+use broker_core::link::{CatchUp, CopyStep, CutCommand, LinkState, LinkStop};
+use broker_core::record::{Batches, Isolation, Offset, now_ms};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::BrokerId;
@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::groups::LogStarts;
 use crate::link::Link;
-use crate::requests::{self, FetchLimits, Partition, each, is_omitted, is_out_of_range};
+use crate::requests::{self, FetchLimits, Partition, each, is_late, is_omitted, is_out_of_range};
 
 /// How often an idle partition hears that its copy is complete.
 const HEARTBEAT: Duration = Duration::from_secs(2);
@@ -86,6 +86,8 @@ pub(crate) struct Worker {
     leader: BrokerId,
     /// Asks for new metadata.
     is_stale: Arc<Notify>,
+    /// Asks for a cut.
+    has_transactions: Arc<Notify>,
     log_starts: watch::Receiver<LogStarts>,
     copying: Vec<Copying>,
 }
@@ -95,9 +97,10 @@ impl Worker {
         link: Link,
         leader: BrokerId,
         is_stale: Arc<Notify>,
+        has_transactions: Arc<Notify>,
         log_starts: watch::Receiver<LogStarts>,
     ) -> Self {
-        Self { link, leader, is_stale, log_starts, copying: Vec::new() }
+        Self { link, leader, is_stale, has_transactions, log_starts, copying: Vec::new() }
     }
 
     /// Runs until it gets no more assignments.
@@ -118,7 +121,11 @@ impl Worker {
             self.check_last_records().await;
             let steps = self.fetch(max_bytes).await;
             let bytes: usize = steps.iter().map(|(.., bytes)| bytes.len()).sum();
+            let needs_cut = steps.iter().any(|(.., step)| is_transactional(step));
             self.send(steps).await;
+            if needs_cut {
+                self.has_transactions.notify_one();
+            }
             if bytes < SMALL_ROUND.0 {
                 sleep_until(begun + SMALL_ROUND.1).await;
             }
@@ -158,10 +165,22 @@ impl Worker {
             |at: &usize| self.copying[*at].state.is_none() && self.copying[*at].paused_until <= now;
         let unknown: Vec<usize> = (0..self.copying.len()).filter(is_unknown).collect();
         let found = self.link.destination.link_states(&self.keys(&unknown)).await;
+        let mut beginning = Vec::new();
         for at in unknown {
-            match found.known.get(&self.copying[at].partition.key()) {
+            let partition = &self.copying[at].partition;
+            match found.known.get(&partition.key()) {
+                Some(None) if partition.topic.begins_with_cut => beginning.push(at),
                 Some(state) => self.copying[at].state = Some(state.unwrap_or_default()),
                 None => self.fail(at, DESTINATION, found.failure.as_ref()),
+            }
+        }
+
+        let commands = beginning.iter().map(|at| (&self.copying[*at].partition, CutCommand::Begin.encode()));
+        let answers = requests::produce(&self.link.destination, commands.collect()).await;
+        for (at, answer) in beginning.into_iter().zip(answers) {
+            match answer {
+                Ok(()) => self.copying[at].state = Some(LinkState::default()),
+                Err(error) => self.fail(at, DESTINATION, Some(&error).filter(|error| !is_late(error))),
             }
         }
     }
@@ -235,7 +254,7 @@ impl Worker {
         if wanted.is_empty() {
             return Vec::new();
         }
-        let limits = FetchLimits { max_bytes, wait: FETCH_WAIT };
+        let limits = FetchLimits { max_bytes, wait: FETCH_WAIT, isolation: Isolation::ReadCommitted };
         let answers =
             requests::fetch(&self.link.source, &self.link.pacer, self.leader, &wanted, limits).await;
         let answers = each(answers, places.len());
@@ -359,14 +378,15 @@ impl Worker {
     }
 }
 
+fn is_transactional(step: &Bytes) -> bool {
+    let chunk = CopyStep::decode(step).map(|(_, chunk)| step.slice_ref(chunk)).unwrap_or_default();
+    Batches::new(chunk).flatten().any(|batch| batch.header().is_transactional())
+}
+
 fn is_about_records(error: &Error) -> bool {
     use ResponseError::{CorruptMessage, InvalidRecord, MessageTooLarge, UnsupportedCompressionType};
     matches!(
         error.code(),
         Some(CorruptMessage | InvalidRecord | MessageTooLarge | UnsupportedCompressionType)
     )
-}
-
-fn is_late(error: &Error) -> bool {
-    matches!(error.code(), Some(ResponseError::OffsetOutOfRange | ResponseError::PolicyViolation))
 }

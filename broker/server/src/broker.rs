@@ -192,8 +192,7 @@ impl Broker {
         tasks.spawn("open transactions", transactions::metrics::watch(registry.clone()));
         tasks.spawn("calls of brokers", calls::serve::run(backend.clone()));
         tasks.spawn("uploads", uploads::run(client.clone(), registry.clone()));
-        tasks
-            .spawn("state files", states::run(client.clone(), registry.clone(), checkpoint, config.exposure));
+        tasks.spawn("state files", states::run(backend.clone(), checkpoint));
         tasks.spawn("retention", retention::run(client.clone(), registry, FinishedJobs::new(&own_gateway)));
         tasks.spawn("share-partitions", backend.clone().keep_share_partitions());
         tasks.spawn("log cleaner", cleaner.clone().run());

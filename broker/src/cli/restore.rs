@@ -170,6 +170,7 @@ async fn find(args: &RestoreArgs, target: Option<&Target>) -> Result<(Backup, Ch
         at_ms: args.at_ms,
         until_ms: args.until_ms,
         now_ms: Some(now_ms()),
+        allows_partial_transactions: args.allow_partial_transactions,
     };
     let selection = Selection {
         cluster: args.cluster.as_deref().map(|id| trim(id).to_owned()),

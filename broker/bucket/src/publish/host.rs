@@ -106,7 +106,7 @@ pub trait StateHost: Sync {
     /// Whether this broker writes the catalog.
     fn writes_catalog(&self) -> bool;
 
-    /// Reads the current metadata from the managers. Also returns the log index of its last change.
+    /// Takes a cut, and reads the current metadata from the managers. Also returns the log index of its last change.
     async fn catalog(&self) -> Option<(u64, Catalog)>;
 
     /// Reads what the broker leads.

@@ -11,6 +11,7 @@
 //! - **They prove that the brokers share one bucket**, because each broker sees the heads of the others repeat its own head, and
 //!   then advance.
 
+mod cuts;
 mod host;
 mod peers;
 mod publisher;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use broker_core::partition::TimelineId;
 
+use super::cuts::Cuts;
 use super::host::{Checkpoint, ClusterState, Identity, LedPartitions, StateHost};
 use super::peers::Peers;
 use super::session::Session;
@@ -30,6 +31,11 @@ pub struct Report {
     pub writes_catalog: bool,
     /// The time up to which the broker's files are complete, and were written to the bucket of all other brokers.
     pub complete_ms: Option<i64>,
+    /// On the writer of the catalog, the time of the newest cut that the uploads have reached, or else of its first
+    /// catalog.
+    pub cut_ms: Option<i64>,
+    /// Why the last cut has failed.
+    pub cut_failure: Option<String>,
     /// A live broker whose head does not advance in this bucket.
     pub missing_peer: Option<u64>,
     /// A broker with a slower clock, and how far that clock is behind in milliseconds.
@@ -51,6 +57,7 @@ pub struct Publisher {
     /// When the content of the last state file and of the last catalog was read, within this session.
     state_read: Option<Moment>,
     catalog_read: Option<Moment>,
+    cuts: Cuts,
     /// The job files of this session.
     job_files: JobFiles,
     failure: Option<String>,
@@ -70,6 +77,7 @@ impl Publisher {
             last_round: None,
             state_read: None,
             catalog_read: None,
+            cuts: Cuts::default(),
             job_files: JobFiles::default(),
             failure: None,
             delete_failure: None,
@@ -88,6 +96,7 @@ impl Publisher {
         self.note_peers(host);
         if !host.writes_catalog() {
             self.catalog_read = None;
+            self.cuts = Cuts::default();
         }
 
         let Some((begun, cluster)) = self.last_round else { return true };
@@ -124,8 +133,8 @@ impl Publisher {
         let is_complete = self.session().is_some()
             && self.ask_peers(|peers| peers.are_sharing(now))
             && self.state_read.is_some()
-            && (self.catalog_read.is_some() || !writes_catalog);
-        let moments = [self.state_read, self.catalog_read, self.ask_peers(Peers::last_shared)];
+            && (self.cuts.reached().is_some() || !writes_catalog);
+        let moments = [self.state_read, self.cuts.reached(), self.ask_peers(Peers::last_shared)];
 
         Report {
             failure: self.failure.clone(),
@@ -138,6 +147,8 @@ impl Publisher {
                 .map(|it| self.label(it, now))
                 .min()
                 .filter(|_| is_complete),
+            cut_ms: self.cuts.reached_or_begun().map(|moment| self.label(moment, now)),
+            cut_failure: self.cuts.failure.clone(),
             missing_peer: self.ask_peers(|peers| peers.first_missing(now)).filter(|_| self.failure.is_none()),
             skew: self.ask_peers(|peers| peers.skew(now)),
         }
@@ -190,6 +201,7 @@ impl Publisher {
         self.session.take().inspect(|session| session.close());
         self.state_read = None;
         self.catalog_read = None;
+        self.cuts = Cuts::default();
         self.job_files = JobFiles::default();
     }
 
@@ -406,13 +418,14 @@ impl Publisher {
         let stamp = Stamp { tick: has_ticks.then_some(head.tick), time_ms: head.time_ms };
         self.add_queues(host, folder, stamp, &mut led, &mut state).await?;
         folder.write_state(Writer::Broker(self.me.broker), stamp, 0, &state).await.map_err(failed("PUT"))?;
-        let has_catalog = catalog.is_some();
+        let mut stored_catalog = None;
         if let Some((index, mut catalog)) = catalog {
             catalog.complete_ms = Some(self.label(catalog_read, host.now()));
             catalog.complete_tick = Some(seen.tick);
             catalog.seen_ticks = Some(seen.ticks.clone());
             let index = if has_ticks { index } else { 0 };
             folder.write_state(Writer::Catalog, stamp, index, &catalog).await.map_err(failed("PUT"))?;
+            stored_catalog = Some(catalog);
         }
         let head = Head { time_ms: host.now().wall_ms, ..head };
         folder.write_head(&head, &heads).await.map_err(failed("PUT"))?;
@@ -427,7 +440,10 @@ impl Publisher {
         session.advance(head, &heads);
         self.checkpoint.written_ms = Some(head.time_ms);
         self.state_read = Some(state_read);
-        self.catalog_read = has_catalog.then_some(catalog_read).or(self.catalog_read);
+        if let Some(catalog) = stored_catalog {
+            self.catalog_read = Some(catalog_read);
+            self.cuts.note(catalog_read, catalog.cut);
+        }
         for uploader in &led.uploaders {
             uploader.published(state_read, state.partitions.get(&uploader.group()));
         }

@@ -4,16 +4,20 @@
 //! come from files that were read before it. So a program that reads one topic and writes another may repeat work after
 //! a restore, but skips none, even if the program deletes its input.
 //!
+//! A cut decides about transactions, and has the offsets that they have committed. All other positions precede the cut.
+//!
 //! The first recovery points of a timeline precede every file that contains the partition. The partition then starts
 //! where it started when its backup began.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use broker_core::cut::{CutId, PartitionCut};
 use broker_core::record::Offset;
 use flotilla_ops::input::time;
 use raft_core::GroupId;
 
 use super::catalogs::{self, Choice};
+use super::cut::{self, ChosenCut};
 use super::extent::{Extent, Until};
 use super::reader::{Content, Reader, until};
 use crate::folder::ClusterFolder;
@@ -26,6 +30,8 @@ use crate::state::{
 /// A topic is late if its recovery point is so many periods of state files behind the catalog, and this time more.
 const LATE_PERIODS: u64 = 15;
 const LATE_MS: u64 = 120_000;
+/// A topic has this config while a link or a restore fills it.
+const LINK_SOURCE: &str = "flotilla.link.source";
 
 /// What a bucket contains of one timeline of a cluster.
 #[derive(Debug)]
@@ -44,6 +50,8 @@ pub struct Backup {
     pub incomplete: BTreeSet<GroupId>,
     /// Where groups continue. The state of a share group is whole, unless its job file is among the `gaps`.
     pub positions: Positions,
+    /// The cut at which the transactions end.
+    pub cut: Option<CutId>,
     /// The files that are damaged or missing. In place of such a state file, the backup was read from older files.
     pub gaps: Vec<String>,
     /// What the user should know, although nothing is missing.
@@ -81,9 +89,17 @@ struct Known {
     past: Option<PartitionEntry>,
     /// The first high watermark after the time of `--until`, and the time of its file.
     later_end: Option<(Offset, i64)>,
+    cut: Option<PartitionCut>,
 }
 
 impl Known {
+    /// The newest entry, with the greatest end that any entry vouches for.
+    fn entry(&self) -> PartitionEntry {
+        let mut entry = self.newest.clone().unwrap_or_default();
+        entry.end = entry.end.max(self.vouched.as_ref().map_or(Offset::ZERO, |it| it.end));
+        entry
+    }
+
     /// Takes entries from the newest file to the oldest.
     fn note(&mut self, entry: &PartitionEntry, state: &BrokerState) {
         let first_start = entry.first_start.unwrap_or_default();
@@ -172,18 +188,33 @@ impl Backup {
             point_ms: 0,
             incomplete: BTreeSet::new(),
             positions: Positions::default(),
+            cut: None,
             gaps: Vec::new(),
             warnings: Vec::new(),
         };
         let point = backup.find_point(&mut reader, &files, file).await?;
         backup.point_ms = point.time_ms.min(choice.until_ms.unwrap_or(i64::MAX));
+        let entries = backup.known.iter().map(|(group, known)| (*group, known.entry())).collect();
+        let cut = match choice.allows_partial_transactions {
+            true => None,
+            false => cut::choose(&mut reader, &files, (choice, file), &entries).await?,
+        };
+
         // If no catalog is as old as `--until`, every position may be ahead of the records that remain.
         let has_positions = is_past || choice.until_ms.is_none();
-        let seen_ticks = backup.seen_ticks();
-        let is_earlier =
-            |file: &StateFile| precedes(file, point) && seen_ticks.iter().all(|seen| was_seen(file, seen));
+        let mut seen_ticks = backup.seen_ticks();
+        seen_ticks.extend(cut.iter().flat_map(|cut| &cut.catalog.seen_ticks));
+        let cut_point = cut.as_ref().map_or(point, |cut| point_of(&cut.file, &cut.catalog));
+        let is_earlier = |file: &StateFile| {
+            precedes(file, point)
+                && precedes(file, cut_point)
+                && seen_ticks.iter().all(|seen| was_seen(file, seen))
+        };
         let earlier = files.iter().filter(|file| has_positions && is_earlier(file));
         backup.positions = backup.read_positions(&mut reader, earlier).await?;
+        if let Some(cut) = cut {
+            backup.end_at(cut);
+        }
         gaps.extend(backup.complete_queues().await?);
         if backup.positions_limit_point() {
             backup.point_ms = backup.point_ms.min(backup.positions.time_ms.unwrap_or(i64::MAX));
@@ -273,6 +304,28 @@ impl Backup {
             tick: one.tick.min(other.tick),
         };
         Ok(self.known.values().filter_map(Known::complete).fold(point_of(&chosen, &self.catalog), earlier))
+    }
+
+    fn end_at(&mut self, mut cut: ChosenCut) {
+        self.cut = Some(cut.id);
+        if !cut.is_newest {
+            self.point_ms = self.point_ms.min(point_of(&cut.file, &cut.catalog).time_ms);
+        }
+        cut::replace_offsets(&mut self.positions.committed, cut.offsets);
+
+        // The transactions of an unfinished copy were committed elsewhere, so the cuts of this cluster know nothing of
+        // them.
+        for topic in self.catalog.topics.iter().filter(|topic| !topic.configs.contains_key(LINK_SOURCE)) {
+            for group in &topic.partitions {
+                self.known.entry(*group).or_default().cut = cut.partitions.remove(group);
+            }
+        }
+    }
+
+    /// The cut that may exclude batches of a topic. `None` if the topic gets the same records with any cut.
+    pub fn cut_of(&self, topic: &CatalogTopic) -> Option<CutId> {
+        let mut entries = topic.partitions.iter().filter_map(|group| self.known.get(group)?.newest.as_ref());
+        self.cut.filter(|_| entries.any(|entry| entry.has_transactions))
     }
 
     /// Reads the job files to which the positions refer. Returns what is damaged.
@@ -465,13 +518,18 @@ impl Backup {
     pub fn extent(&self, topic: &CatalogTopic, group: GroupId) -> Extent {
         let none = Known::default();
         let known = self.known.get(&group).unwrap_or(&none);
-        let mut entry = known.newest.clone().unwrap_or_default();
-        entry.end = entry.end.max(known.vouched.as_ref().map_or(Offset::ZERO, |it| it.end));
+        let entry = known.entry();
 
         // A partition without an earlier entry was new, and so empty.
         let empty = || PartitionEntry { version: Some(0), ..PartitionEntry::default() };
         let past = self.past_ms.map(|_| known.past.clone().unwrap_or_else(empty));
         let earliest = past.as_ref().map_or(Offset::ZERO, |past| past.high_watermark.unwrap_or(past.end));
+        // Whatever their timestamps say, the records of the cut were written before the time of `--until`.
+        let earliest = known
+            .cut
+            .as_ref()
+            .filter(|_| entry.has_transactions)
+            .map_or(earliest, |cut| earliest.max(cut.end));
         let latest = known.later_end.map(|(end, _)| end.max(earliest));
         let latest_ms = known.later_end.map(|(_, time_ms)| time_ms);
 
@@ -488,6 +546,7 @@ impl Backup {
                 .configs
                 .get("cleanup.policy")
                 .is_some_and(|policy| policy.contains("compact")),
+            cut: known.cut.clone(),
         }
     }
 }

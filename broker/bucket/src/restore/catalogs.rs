@@ -22,6 +22,8 @@ pub struct Choice {
     pub until_ms: Option<i64>,
     /// The current time, by which files from the future are recognised.
     pub now_ms: Option<i64>,
+    /// Whether to restore every uploaded batch, although the other partitions of its transaction may lack theirs.
+    pub allows_partial_transactions: bool,
 }
 
 impl Choice {

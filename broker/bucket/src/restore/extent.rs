@@ -1,5 +1,6 @@
 //! Which records of a partition a restore wants.
 
+use broker_core::cut::PartitionCut;
 use broker_core::record::Offset;
 
 use crate::state::PartitionEntry;
@@ -17,6 +18,8 @@ pub struct Extent {
     pub until: Option<Until>,
     /// Whether its topic is compacted.
     pub is_compacted: bool,
+    /// The transactions to restore. Without a cut, all uploaded batches are restored.
+    pub cut: Option<PartitionCut>,
 }
 
 /// The end of the records up to some time. The state files bound it, and the timestamps of the records decide in between. So a
@@ -44,6 +47,24 @@ impl Extent {
     /// The first offset to restore, as far as the state files tell.
     pub fn start(&self) -> Offset {
         self.past.as_ref().or(self.resumed.as_ref()).unwrap_or(&self.entry).start
+    }
+
+    /// Chooses the objects from before the cut, if the cleaner has since removed values in favour of transactions that
+    /// the cut excludes. The groups resume from a state before the cut. Returns whether that changes the choice.
+    pub(super) fn go_behind_cleaner(&mut self, cleaned_end: Offset) -> bool {
+        let is_overtaken = self.cut.as_ref().is_some_and(|cut| cut.stable() < cleaned_end);
+        let Some(resumed) = self.resumed.as_ref().filter(|_| is_overtaken && self.entry.has_transactions)
+        else {
+            return false;
+        };
+
+        let past = self.past.as_ref().unwrap_or(resumed);
+        let earlier = PartitionEntry {
+            last_object: resumed.last_object.min(past.last_object),
+            version: resumed.version.min(past.version).or(Some(0)),
+            ..past.clone()
+        };
+        self.past.replace(earlier) != self.past
     }
 
     /// The offset that the objects must reach.

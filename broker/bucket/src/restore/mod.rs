@@ -6,6 +6,7 @@
 mod backup;
 mod catalogs;
 mod coverage;
+mod cut;
 mod extent;
 mod listing;
 mod reader;

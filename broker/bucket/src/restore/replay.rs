@@ -272,7 +272,7 @@ impl Replay {
 
     /// For the latest state, the newest object may know a later log start than the state file.
     async fn list(&mut self, is_last: bool) -> Result<(), ReadError> {
-        let listing = Listing::read(&self.folder, self.group, &self.extent).await?;
+        let mut listing = Listing::read(&self.folder, self.group, &self.extent).await?;
         let mut deleted_end = self.findings.deleted_end.max(self.extent.entry.start);
         if let Some(newest) = listing.newest.filter(|_| self.extent.past.is_none()) {
             match self.folder.index(self.group, newest).await {
@@ -284,6 +284,13 @@ impl Replay {
                 Err(error) if is_last && is_loss(&error) => {}
                 Err(error) => return Err(error),
             }
+        }
+
+        // Only the latest state says how far the cleaner had come.
+        let cleaned_end = if self.extent.past.is_none() { self.cleaned_end } else { Offset::new(i64::MAX) };
+        if self.extent.is_compacted && self.extent.go_behind_cleaner(cleaned_end) {
+            self.cleaned_end = Offset::ZERO;
+            listing = Listing::read(&self.folder, self.group, &self.extent).await?;
         }
 
         if self.extent.past.is_none() {
@@ -317,6 +324,10 @@ impl Replay {
         }
 
         let (mut chunk, version) = self.take_chunk()?;
+        if let Some(cut) = &self.extent.cut {
+            let batches = chunk.batches.into_iter().flat_map(Batches::new).flatten();
+            chunk.batches = batches.map(|batch| cut.filter(&batch)).collect();
+        }
         if let Some(until) = self.extent.until {
             let cut = chunk.cut(at, |offset, timestamp_ms| until.is_late(offset, timestamp_ms));
             self.has_ended = cut.map_err(|why| self.damaged(why.to_string()))?;

@@ -9,6 +9,7 @@ use raft_core::GroupId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::cut::CatalogCut;
 use super::job_files::StoredQueue;
 
 /// Values by name.
@@ -59,6 +60,12 @@ pub struct PartitionEntry {
     /// The offset after the last acknowledged record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub high_watermark: Option<Offset>,
+    /// The offset after the records that a link or a restore has copied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copied_end: Option<Offset>,
+    /// Whether a transaction of this cluster has written to the partition.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_transactions: bool,
     /// Rises with each step of the cleaner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
@@ -131,6 +138,9 @@ pub struct Catalog {
     /// Whether clients had to log in.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requires_login: bool,
+    /// Which transactions were committed. From feature level 15 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cut: Option<CatalogCut>,
 }
 
 impl Catalog {
@@ -176,22 +186,22 @@ pub struct Quota {
 }
 
 /// Groups as the names of their folders.
-mod groups {
+pub(super) mod groups {
     use raft_core::GroupId;
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    pub(super) fn serialize<S: Serializer>(groups: &[GroupId], out: S) -> Result<S::Ok, S::Error> {
+    pub(in crate::state) fn serialize<S: Serializer>(groups: &[GroupId], out: S) -> Result<S::Ok, S::Error> {
         out.collect_seq(groups.iter().map(GroupId::to_string))
     }
 
-    pub(super) fn deserialize<'a, D: Deserializer<'a>>(input: D) -> Result<Vec<GroupId>, D::Error> {
+    pub(in crate::state) fn deserialize<'a, D: Deserializer<'a>>(input: D) -> Result<Vec<GroupId>, D::Error> {
         Vec::<String>::deserialize(input)?.iter().map(|name| name.parse().map_err(Error::custom)).collect()
     }
 }
 
 /// Groups and timelines as keys, with the names of their folders.
-mod by_name {
+pub(super) mod by_name {
     use std::collections::BTreeMap;
     use std::fmt::Display;
     use std::str::FromStr;
@@ -199,14 +209,19 @@ mod by_name {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    pub(super) fn serialize<K: Display, T: Serialize, S: Serializer>(
+    pub(in crate::state) fn serialize<K: Display, T: Serialize, S: Serializer>(
         map: &BTreeMap<K, T>,
         out: S,
     ) -> Result<S::Ok, S::Error> {
         out.collect_map(map.iter().map(|(key, value)| (key.to_string(), value)))
     }
 
-    pub(super) fn deserialize<'a, K: FromStr<Err: Display> + Ord, T: Deserialize<'a>, D: Deserializer<'a>>(
+    pub(in crate::state) fn deserialize<
+        'a,
+        K: FromStr<Err: Display> + Ord,
+        T: Deserialize<'a>,
+        D: Deserializer<'a>,
+    >(
         input: D,
     ) -> Result<BTreeMap<K, T>, D::Error> {
         let named = BTreeMap::<String, T>::deserialize(input)?.into_iter();

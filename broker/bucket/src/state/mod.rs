@@ -4,6 +4,7 @@
 //! Each broker regularly writes a [`BrokerState`], and one broker also writes a [`Catalog`].
 
 mod content;
+mod cut;
 mod expiry;
 mod files;
 mod heads;
@@ -15,6 +16,7 @@ pub use content::{
     BrokerState, Catalog, CatalogTopic, Committed, Configs, CoordinatorEntry, PartitionEntry, Quota,
     SeenTicks,
 };
+pub use cut::{CatalogCut, StoredCut};
 pub(crate) use expiry::CLOCK_SLACK_MS;
 pub use expiry::Keep;
 pub(crate) use files::{Stamp, StateFile, Writer};

@@ -2,6 +2,7 @@
 
 mod cache;
 mod clocks;
+mod cuts;
 mod formats;
 mod host;
 mod inheritance;

@@ -43,6 +43,8 @@ struct Progress {
 pub struct UploadStatus {
     /// The recovery point in the last state file.
     pub published_ms: Option<i64>,
+    /// The offset up to which that state file shows the records as uploaded or deleted.
+    pub published_end: Offset,
     /// Whether the leader vouches for a recovery point, also one that no state file contains yet.
     pub is_vouching: bool,
     /// Why the last job has failed.
@@ -170,6 +172,8 @@ impl Uploader {
                 complete_ms: schedule.vouched().map(|sample| sample.at.label(now)),
                 complete_tick: schedule.vouched().map(|sample| sample.seen.tick),
                 high_watermark: Some(tiers.high_watermark()),
+                copied_end: tiers.copied_end(),
+                has_transactions: tiers.has_transactions(),
                 version: Some(tiers.version()),
                 last_object: tiers.last_id(),
                 inherited,
@@ -185,6 +189,7 @@ impl Uploader {
         let mut progress = self.progress.lock();
         progress.manifests.published(read);
         progress.status.published_ms = entry.and_then(|entry| entry.complete_ms);
+        progress.status.published_end = entry.map_or(Offset::ZERO, |entry| entry.end.max(entry.start));
     }
 
     /// Runs the job that is due. Returns the bytes that the job has uploaded, or `None` if no job is due. Never run two jobs of a

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::progress;
 use crate::coordinator::encode;
 use crate::share::{UseQuestion, UseReport};
+use crate::transaction::cut::CutCall;
 use crate::transaction::{Join, Joined};
 
 const JOIN: u8 = 0;
@@ -23,6 +24,7 @@ const APPEND: u8 = 64;
 /// Before another call.
 const RELAY: u8 = 65;
 const SHARE_USES: u8 = 72;
+const CUT: u8 = 76;
 const HAND_OVER: u8 = 80;
 const LEADERS: u8 = 81;
 const PRODUCER_HISTORY: u8 = 82;
@@ -43,6 +45,8 @@ pub enum Call {
     ShareConfigs(Vec<u64>),
     /// From the coordinator of share groups to each broker: which of them it has served.
     ShareUses(UseQuestion),
+    /// To each broker: a step of a cut. Needs feature level 15.
+    Cut(CutCall),
     /// To the leader of these partitions: let their preferred leaders take over.
     HandOver(Vec<GroupId>),
     /// To a replica of these partitions: who leads them.
@@ -68,6 +72,8 @@ pub enum Response {
     ShareConfigs(Option<Vec<ShareConfigs>>),
     /// The first groups, by name.
     ShareUses(UseReport),
+    /// `None` if the step has failed. The last steps return a page of the broker's readings.
+    Cut(Option<Bytes>),
     /// The transfers have begun.
     HandOver,
     /// Only the leaders to which the broker is itself connected.
@@ -133,6 +139,7 @@ impl Call {
             Self::Append(part) => encode(&(APPEND, part)),
             Self::ShareConfigs(groups) => encode(&(SHARE_CONFIGS, groups)),
             Self::ShareUses(question) => encode(&(SHARE_USES, question)),
+            Self::Cut(call) => encode(&(CUT, call)),
             Self::HandOver(groups) => encode(&(HAND_OVER, groups)),
             Self::Leaders(groups) => encode(&(LEADERS, groups)),
             Self::ProducerHistory(topic, partition, producer) => {
@@ -158,6 +165,7 @@ impl Call {
             APPEND => decode(fields).map(Self::Append),
             SHARE_CONFIGS => decode(fields).map(Self::ShareConfigs),
             SHARE_USES => decode(fields).map(Self::ShareUses),
+            CUT => decode(fields).map(Self::Cut),
             HAND_OVER => decode(fields).map(Self::HandOver),
             LEADERS => decode(fields).map(Self::Leaders),
             PRODUCER_HISTORY => {
@@ -179,6 +187,7 @@ impl Call {
             Self::ShareConfigs(_) => decode(after(SHARE_CONFIGS)?).map(Response::ShareConfigs),
             Self::Append(_) => decode(bytes).map(Response::Append),
             Self::ShareUses(_) => decode(bytes).map(Response::ShareUses),
+            Self::Cut(_) => decode(bytes).map(Response::Cut),
             Self::HandOver(_) => Some(Response::HandOver),
             Self::Leaders(_) => decode(bytes).map(Response::Leaders),
             Self::ProducerHistory(..) => decode(bytes).map(Response::ProducerHistory),
@@ -196,6 +205,7 @@ impl Response {
             Self::ShareProgress(all) => encode(&(SHARE_PROGRESS, progress::encoded(all))),
             Self::ShareConfigs(configs) => encode(&(SHARE_CONFIGS, configs)),
             Self::Append(appended) => encode(appended),
+            Self::Cut(page) => encode(page),
             Self::ShareUses(report) => encode(report),
             Self::HandOver | Self::Stopping => Bytes::new(),
             Self::Leaders(leaders) => encode(leaders),

@@ -76,6 +76,9 @@ impl Coordinator for GroupCoordinator {
             Request::EndTxn(marker) => {
                 self.out.replicate(Command::EndTxn(marker), Purpose::EndTxn { ticket });
             }
+            Request::MarkTransactional(group) => {
+                self.out.replicate(Command::MarkTransactional(group), Purpose::EndTxn { ticket });
+            }
             Request::DeleteOffsets(group, topics) => self.delete_offsets(ticket, group, topics),
             Request::DeleteGroup(group) => self.delete_group(ticket, group),
         }

@@ -30,6 +30,8 @@ pub enum Request {
     CommitTxnOffsets(CommitOffsets, Begin),
     /// The marker of a transaction.
     EndTxn(Marker),
+    /// See [`Command::MarkTransactional`].
+    MarkTransactional(GroupName),
     /// Kafka's OffsetDelete.
     DeleteOffsets(GroupName, Vec<TopicPartitions>),
     /// One group of Kafka's DeleteGroups.

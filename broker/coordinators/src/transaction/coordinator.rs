@@ -11,6 +11,7 @@ use broker_core::service::transaction::{Marker, TransactionError, TransactionalI
 use raft_core::{GroupId, Time};
 
 use super::join::Join;
+use super::pause::Pause;
 use super::progress::{Due, Tracker};
 use super::store::{Applied, Command, Granted, Refusal, TransactionStore};
 use crate::coordinator::{self, Coordinator, NotReplicated, ProposalId, Ticket};
@@ -50,6 +51,9 @@ pub enum Request {
     End { producer: TxnProducer, commit: bool, spare: Option<i64> },
     /// The host asks for markers to deliver, and waits until there are some. One such request may wait at a time.
     Markers,
+    /// Delays commits for a [cut](super::cut), until [`TransactionCoordinator::resume`] or for at most a second. The
+    /// reply comes once the earlier commits have all their markers, or cannot get them in time.
+    Pause,
 }
 
 /// The answer to a [`Request`].
@@ -85,6 +89,8 @@ struct Purpose {
     ids: Vec<TransactionalId>,
     ticket: Option<Ticket>,
     is_init: bool,
+    /// Whether its outcome may reveal a commit.
+    may_commit: bool,
 }
 
 /// Coordinates the transactional ids of one partition of the internal topic, as long as this broker leads it.
@@ -100,6 +106,9 @@ pub struct TransactionCoordinator {
     deliveries: Vec<Delivery>,
     /// The [`Request::Markers`] that waits.
     marker_request: Option<Ticket>,
+    pause: Option<Pause>,
+    /// How many commits it has proposed.
+    commits: u64,
     in_flight: BTreeMap<ProposalId, Purpose>,
     last_proposal: u64,
     outputs: VecDeque<Output>,
@@ -119,6 +128,10 @@ impl Coordinator for TransactionCoordinator {
     }
 
     fn handle(&mut self, now: Time, ticket: Ticket, request: Request) {
+        if let Some(pause) = self.pause.as_mut().filter(|pause| pause.delays(&request)) {
+            return pause.delayed.push((ticket, request));
+        }
+
         let timeout_max = self.settings.timeout_max;
         match request {
             Request::Init { id, .. } if !id.is_valid() => self.refuse(ticket, TransactionError::InvalidId),
@@ -147,6 +160,12 @@ impl Coordinator for TransactionCoordinator {
             Request::End { producer, commit, spare } => {
                 self.propose(Command::End { producer, commit, spare }, Some(ticket))
             }
+            Request::Pause => {
+                let pause = self.pause.get_or_insert_with(|| Pause::new(now));
+                pause.cuts += 1;
+                pause.waiting.push(ticket);
+                self.check_pause(now);
+            }
             Request::Markers => {
                 if let Some(replaced) = self.marker_request.replace(ticket) {
                     self.outputs
@@ -173,6 +192,7 @@ impl Coordinator for TransactionCoordinator {
             self.flush_completed();
         }
         self.give_up(now);
+        self.check_pause(now);
         if let Some(ticket) = self.marker_request.take_if(|_| !self.deliveries.is_empty()) {
             let reply = Reply::Markers(std::mem::take(&mut self.deliveries));
             self.outputs.push_back(Output::Answer { ticket, reply });
@@ -180,7 +200,7 @@ impl Coordinator for TransactionCoordinator {
     }
 
     fn replicated(&mut self, now: Time, proposal: ProposalId, result: Result<Applied, NotReplicated>) {
-        let Some(Purpose { mut ids, ticket, is_init }) = self.in_flight.remove(&proposal) else { return };
+        let Some(Purpose { mut ids, ticket, is_init, .. }) = self.in_flight.remove(&proposal) else { return };
         let result = match result {
             Ok(Applied::Done { result, progress }) => {
                 for (id, progress) in ids.iter().zip(progress) {
@@ -219,6 +239,7 @@ impl Coordinator for TransactionCoordinator {
             .values()
             .filter_map(|purpose| purpose.ticket)
             .chain(parked)
+            .chain(self.pause.iter().flat_map(Pause::tickets))
             .chain(self.marker_request);
         for ticket in waiting.collect::<Vec<_>>() {
             self.refuse(ticket, TransactionError::NotCoordinator);
@@ -233,7 +254,8 @@ impl Coordinator for TransactionCoordinator {
     fn next_deadline(&self) -> Option<Time> {
         let (parked, completed) =
             (self.parked_deadlines.front().map(|it| it.0), self.completed.as_ref().map(|it| it.0));
-        [self.tracker.next_deadline(), parked, completed].into_iter().flatten().min()
+        let paused = self.pause.as_ref().map(|pause| pause.until);
+        [self.tracker.next_deadline(), parked, completed, paused].into_iter().flatten().min()
     }
 }
 
@@ -247,6 +269,43 @@ impl TransactionCoordinator {
     pub fn marked(&mut self, now: Time, id: TransactionalId, txn: Txn, confirmed: &[GroupId]) {
         if self.tracker.marked(now, &id, txn, confirmed) {
             self.complete(now, id, txn);
+        }
+        self.check_pause(now);
+    }
+
+    /// How many commits it has proposed. `None` while a transaction may be committed in only some of its participants.
+    pub fn settled_commits(&self) -> Option<u64> {
+        let is_settled = self.tracker.is_settled() && !self.in_flight.values().any(|it| it.may_commit);
+        is_settled.then_some(self.commits)
+    }
+
+    /// Ends one [`Request::Pause`]. Returns the [`settled_commits`](Self::settled_commits) from before that.
+    pub fn resume(&mut self, now: Time) -> Option<u64> {
+        let commits = self.settled_commits();
+        if let Some(pause) = &mut self.pause {
+            pause.cuts = pause.cuts.saturating_sub(1);
+        }
+
+        self.check_pause(now);
+        commits
+    }
+
+    /// Answers the cuts that need not wait any longer, and ends the pause when that is due.
+    fn check_pause(&mut self, now: Time) {
+        let Some(mut pause) = self.pause.take() else { return };
+        let is_over = pause.cuts == 0 || pause.until <= now;
+
+        if !pause.waiting.is_empty()
+            && (is_over || self.tracker.is_stuck() || self.settled_commits().is_some())
+        {
+            let answer = |ticket| Output::Answer { ticket, reply: Reply::Result(Ok(Granted::Nothing)) };
+            self.outputs.extend(pause.waiting.drain(..).map(answer));
+        }
+
+        if is_over {
+            pause.delayed.into_iter().for_each(|(ticket, request)| self.handle(now, ticket, request));
+        } else {
+            self.pause = Some(pause);
         }
     }
 
@@ -268,18 +327,18 @@ impl TransactionCoordinator {
     fn complete(&mut self, now: Time, id: TransactionalId, txn: Txn) {
         let parked = self.parked.remove(&id).unwrap_or_default();
         self.completed.get_or_insert_with(|| (now.after(COMPLETED_LINGER), Vec::new())).1.push((id, txn));
-        parked.into_iter().for_each(|(ticket, parked)| self.resume(ticket, parked));
+        parked.into_iter().for_each(|(ticket, parked)| self.unpark(ticket, parked));
     }
 
     fn after_markers(&mut self, now: Time, id: TransactionalId, ticket: Ticket, parked: Parked) {
         if self.tracker.marking(&id).is_none() {
-            return self.resume(ticket, parked);
+            return self.unpark(ticket, parked);
         }
         self.parked_deadlines.push_back((now.after(WAIT_MAX), id.clone(), ticket));
         self.parked.entry(id).or_default().push_back((ticket, parked));
     }
 
-    fn resume(&mut self, ticket: Ticket, parked: Parked) {
+    fn unpark(&mut self, ticket: Ticket, parked: Parked) {
         match parked {
             Parked::Propose(command) => self.propose(command, Some(ticket)),
             Parked::Answer(granted) => {
@@ -321,7 +380,10 @@ impl TransactionCoordinator {
         self.last_proposal += 1;
         let proposal = ProposalId(self.last_proposal);
         let is_init = matches!(command, Command::Init { .. });
-        self.in_flight.insert(proposal, Purpose { ids: command.ids(), ticket, is_init });
+        let is_commit = matches!(command, Command::End { commit: true, .. });
+        let may_commit = is_commit || matches!(command, Command::Inspect(_));
+        self.commits += u64::from(is_commit);
+        self.in_flight.insert(proposal, Purpose { ids: command.ids(), ticket, is_init, may_commit });
         self.outputs.push_back(Output::Replicate { proposal, command });
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use broker_core::participant::MarkerCount;
 use broker_core::partition::PartitionState;
-use broker_core::service::group::GroupError;
+use broker_core::service::group::{GroupError, GroupName};
 use broker_core::service::transaction::{TransactionError, TransactionalId};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -67,6 +67,12 @@ pub trait TransactionHost: Send + Sync {
 
     /// How many markers a group coordinator on this broker has applied.
     async fn markers_of_groups(&self, group: GroupId) -> Result<MarkerCount, GroupError>;
+
+    /// Whether the cluster takes cuts, and a group coordinator on this broker does not count this group as
+    /// transactional.
+    fn needs_transactional_mark(&self, _coordinator: GroupId, _group: &GroupName) -> bool {
+        false
+    }
 
     /// Has a group coordinator on this broker commit offsets of a transaction, or its marker.
     async fn commit_in_groups(&self, group: GroupId, request: group::Request) -> Result<(), GroupError>;

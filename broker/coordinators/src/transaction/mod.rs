@@ -14,16 +14,19 @@
 //! committed it. Both do no I/O: the [coordinator runtime](crate::coordinator) runs them.
 //!
 //! The arrows are in [`requests`], [`participant`] and [`markers`]. They leave their I/O to a [`TransactionHost`].
+//! Backups and links need a [`cut`] to keep transactions whole.
 //!
 //! The sources are Kafka's protocol and KIP-98, 360, 447, 664 and 890. `docs/internals/transactions.md` explains the design.
 
 mod coordinator;
+pub mod cut;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
 mod host;
 mod join;
 pub mod markers;
 pub mod participant;
+mod pause;
 mod progress;
 pub mod requests;
 pub mod store;

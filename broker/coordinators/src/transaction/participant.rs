@@ -72,7 +72,14 @@ pub async fn commit_offsets(
     let asked_at = host.markers_of_groups(group).await?;
     let joined = join(host, Join { producer, participants: vec![group] }, JOIN_TIMEOUT, Way::Any).await;
     let txn = joined.and_then(|joined| joined.txn_of(group)).map_err(GroupError::Transaction)?;
-    host.commit_in_groups(group, group::Request::CommitTxnOffsets(request, Begin { txn, asked_at })).await
+    let name = request.group.clone();
+    host.commit_in_groups(group, group::Request::CommitTxnOffsets(request, Begin { txn, asked_at })).await?;
+
+    // The producer commits only after this answer, so no cut contains the transaction without the group's offsets.
+    if host.needs_transactional_mark(group, &name) {
+        host.commit_in_groups(group, group::Request::MarkTransactional(name)).await?;
+    }
+    Ok(())
 }
 
 /// Answers [`Call::Join`].

@@ -62,6 +62,25 @@ impl Tracker {
         }
     }
 
+    /// Whether every transaction that may be committed has all its markers.
+    pub(super) fn is_settled(&self) -> bool {
+        self.ids.values().all(|tracked| match &tracked.phase {
+            Phase::Unknown => false,
+            Phase::Open(_) => true,
+            Phase::Decided { marker, missing, .. } => !marker.commit || missing.is_empty(),
+        })
+    }
+
+    /// Whether the marker of a commit has failed to reach a participant, which may then be down for long.
+    pub(super) fn is_stuck(&self) -> bool {
+        self.ids.values().any(|tracked| match &tracked.phase {
+            Phase::Decided { marker, missing, pause } => {
+                marker.commit && !missing.is_empty() && *pause > RESEND_FIRST
+            }
+            Phase::Unknown | Phase::Open(_) => false,
+        })
+    }
+
     /// Takes what the store has reported, in the order of the log. Returns a transaction that has just completed, because it
     /// has no participants.
     pub(super) fn learn(&mut self, now: Time, id: &TransactionalId, progress: Progress) -> Option<Txn> {

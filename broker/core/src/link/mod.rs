@@ -6,18 +6,22 @@
 //!
 //! - `state`: the step, the state and the reasons to stop.
 //! - `follow`: the next step, from what the source has answered.
+//! - `cuts`: which copied transactions are whole.
 //! - [`blockers`]: the batches at which a link would stop.
 //! - `compare`, `digest`: whether a copy has the records of its source.
 //! - [`problems`]: what a link reports beside the states of the partitions.
 
 pub mod blockers;
 mod compare;
+mod cuts;
 mod digest;
 mod follow;
 pub mod problems;
 mod state;
 
 pub use compare::{Comparison, MismatchKind, Mismatches, Side};
+pub(crate) use cuts::Span;
+pub use cuts::{CopyCut, CopyCuts, CutCommand, CutStatus, SourceCut, TopicCut};
 pub use digest::RecordDigest;
 pub use follow::{CatchUp, EpochEnd, Fetched};
 pub use state::{CheckedCopy, CopyStep, LinkState, LinkStop, LinkTotals};

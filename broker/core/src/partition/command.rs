@@ -9,6 +9,7 @@ use super::producers::ages::AgeProducers;
 use super::remote::entries::{ForgetUploads, TimelineId, Uploaded};
 use super::retention::seals::Seal;
 use super::transactions::open::UseTransactions;
+use crate::link::CutCommand;
 use crate::record::Offset;
 use crate::share::Settle;
 
@@ -41,6 +42,8 @@ pub enum Command {
     DateIds(DateIds),
     /// The same, and which jobs the ids follow. Propose it only from feature level 14 on.
     FollowJobs(DateIds, FollowJobs),
+    /// Of a link or a promotion. The answer is one byte, which is 1 if the copy has accepted the command.
+    Cut(CutCommand),
 }
 
 impl Command {

@@ -41,7 +41,7 @@ use super::step::{Step, is_step};
 use super::summary::{BatchKind, BatchSummary, Placed};
 use super::transactions::open::TxnEvent;
 use super::transactions::validator::TransactionValidator;
-use crate::link::CopyStep;
+use crate::link::{CopyStep, CutCommand};
 use crate::record::{LeaderEpoch, Offset, patch};
 use crate::service::{ActiveProducer, Leadership, OpenTransaction, PartitionView};
 use crate::share::has_dead_letters;
@@ -225,8 +225,9 @@ impl PartitionMachine {
     }
 
     /// Applies a link's step, which is `batch` in the log.
-    fn commit_copy(&mut self, step: &CopyStep, batch: &Placed) {
+    fn commit_copy(&mut self, step: &CopyStep, chunk: Bytes, batch: &Placed) {
         if batch.summary.bytes > 0 {
+            self.state.note_copied_transactions(step, chunk);
             self.commit(batch);
         } else if step.to > step.from {
             // No reader may look for the offsets in between, so the start must move with the end.
@@ -245,6 +246,7 @@ impl PartitionMachine {
         match command {
             Command::StartAt(offset) => return self.start_at(offset),
             Command::Settle(settle) => return self.state.settle(&settle, epoch),
+            Command::Cut(command) => return self.change_cuts(command),
             Command::Seal(seal) => self.state.seal(seal.time_ms),
             Command::BeginPass(pass) => self.state.begin_pass(pass),
             Command::Uploaded(object) => self.state.note_upload(object, epoch),
@@ -268,6 +270,13 @@ impl PartitionMachine {
             }
         }
         Bytes::new()
+    }
+
+    fn change_cuts(&mut self, command: CutCommand) -> Bytes {
+        let is_accepted = self.state.change_cuts(command);
+        self.stable = self.state.with(Inner::stable);
+        self.publish();
+        Bytes::from(vec![u8::from(is_accepted)])
     }
 
     /// Forgets the records before `offset`. Returns the offset at which the partition starts now.
@@ -488,8 +497,10 @@ impl LogMachine for PartitionMachine {
                 if let Some(numbered) = &batch.summary.numbered {
                     self.drop_first_in_flight(numbered.producer);
                 }
-                match step {
-                    Some((Step::Copy(step), _)) => self.commit_copy(&step, batch),
+                match (step, body) {
+                    (Some((Step::Copy(step), chunk)), Body::Batch(bytes)) => {
+                        self.commit_copy(&step, bytes.slice_ref(chunk), batch);
+                    }
                     _ => self.commit(batch),
                 }
                 Answer::appended(batch.summary.base_offset).to_bytes()
@@ -506,7 +517,8 @@ impl LogMachine for PartitionMachine {
     }
 
     fn snapshot(&self) -> Option<WriteState> {
-        let Inner { index, epochs, start, end, sections, link_heard: _ } = self.state.with(Inner::clone);
+        let Inner { index, epochs, start, end, sections, link_heard: _, open_tail: _ } =
+            self.state.with(Inner::clone);
         let shared = self.state.producers.lock();
         let (applied, producers, ages) = (self.applied, shared.table.store(), shared.ages.clone());
 
@@ -525,7 +537,7 @@ impl LogMachine for PartitionMachine {
             stored.ok_or_else(newer)?;
 
         let inner =
-            Inner { index: BatchIndex::restore(index), epochs, start, end, sections, link_heard: None };
+            Inner { index: BatchIndex::restore(index), epochs, start, end, sections, ..Inner::default() };
         (self.first_needed, self.stable) = (inner.first_needed(), inner.stable());
         (self.applied, self.start, self.committed_end) = (applied, start, end);
         let mut shared = self.state.producers.lock();

@@ -15,6 +15,7 @@ use super::index::BatchPosition;
 use super::state::{LogRange, PartitionState, Source};
 use super::step::is_step;
 use super::summary::{BatchKind, BatchSummary, data_offsets};
+use crate::cut::PartitionCut;
 use crate::link::CopyStep;
 use crate::record::{BatchHeader, Batches, Isolation, Offset};
 use crate::service::transaction::AbortedTxn;
@@ -216,7 +217,7 @@ impl<'a> BatchRead<'a> {
     fn take_chunk(&mut self, row: Row, payload: &Bytes) -> Result<Option<Source>, MissingRecords> {
         let (_, chunk) = Keep::decode(payload).ok_or(MissingRecords(self.from))?;
         self.from = self.from.max(row.from);
-        if !self.take_batches(payload.slice_ref(chunk))? {
+        if !self.take_batches(payload.slice_ref(chunk), None)? {
             return Ok(None);
         }
         if self.from < row.to {
@@ -226,15 +227,16 @@ impl<'a> BatchRead<'a> {
         Ok(next.filter(|next| matches!(next, Source::Chunk(row) if self.fits(row.bytes as usize))))
     }
 
-    /// Returns whether it has come to the end of the chunk.
-    fn take_batches(&mut self, chunk: Bytes) -> Result<bool, MissingRecords> {
+    /// Returns whether it has come to the end of the chunk. Hides the transactions beyond `cut`.
+    fn take_batches(&mut self, chunk: Bytes, cut: Option<&PartitionCut>) -> Result<bool, MissingRecords> {
         for batch in Batches::new(chunk) {
             let batch = batch.map_err(|_| MissingRecords(self.from))?;
             if batch.end_offset() > self.from {
                 if batch.base_offset() >= self.until || !self.fits(batch.bytes().len()) {
                     return Ok(false);
                 }
-                self.push(Part::Bytes(batch.bytes().clone()), batch.end_offset());
+                let bytes = cut.map_or_else(|| batch.bytes().clone(), |cut| cut.filter(&batch));
+                self.push(Part::Bytes(bytes), batch.end_offset());
             }
         }
         Ok(true)
@@ -275,7 +277,8 @@ impl<'a> BatchRead<'a> {
             if let Some(copied_bytes) = copied_bytes {
                 self.end_run(run);
                 let step = entry.payload.to_bytes();
-                let is_whole = self.take_batches(step.slice(step.len() - copied_bytes..))?;
+                let cut = self.state.promoted_cut();
+                let is_whole = self.take_batches(step.slice(step.len() - copied_bytes..), cut.as_ref())?;
                 // No place lies within a step. And no aborted transaction lies before one.
                 self.end = is_whole.then_some(range.from);
                 if !is_whole {

@@ -20,7 +20,7 @@ use super::read::{BatchRead, PIECE_MIN, WantedEntries, needs_only_header};
 use super::read_ahead::{Entries, LastRead, PIECE_BYTES, ReadAhead};
 use super::remote::chunk::{RemoteTier, read_tier};
 use super::state::PartitionState;
-use crate::link::LinkState;
+use crate::link::{CutStatus, LinkState};
 use crate::record::named::{FoundJob, IdHash};
 use crate::record::{Isolation, LeaderEpoch, Offset};
 use crate::service::{
@@ -344,6 +344,10 @@ impl PartitionRead for PartitionReader {
 
     fn link(&self) -> Option<LinkState> {
         self.state.link()
+    }
+
+    fn cut_status(&self) -> Option<CutStatus> {
+        Some(self.state.cut_status())
     }
 
     fn latest_from(&self, from: Offset) -> Option<Offset> {

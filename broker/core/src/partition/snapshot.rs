@@ -19,7 +19,7 @@ use super::retention::seals::Seals;
 use super::section::Section;
 use super::share::deliveries::Deliveries;
 use super::transactions::open::Transactions;
-use crate::link::LinkState;
+use crate::link::{CopyCuts, LinkState};
 use crate::record::Offset;
 use crate::share::{DeadlinesByGroup, DropsByGroup, LocksByGroup};
 
@@ -65,6 +65,7 @@ pub(crate) struct Sections {
     pub(crate) transactions: Option<Transactions>,
     pub(crate) deliveries: Option<Deliveries>,
     pub(crate) link: Option<LinkState>,
+    pub(crate) cuts: Option<CopyCuts>,
     pub(crate) remote: Option<Remote>,
     pub(crate) deduplication: Option<DeduplicationIds>,
 }
@@ -79,6 +80,7 @@ impl Stored {
                     transactions,
                     deliveries,
                     link: None,
+                    cuts: None,
                     remote: None,
                     deduplication: None,
                 },
@@ -155,7 +157,8 @@ impl Stored {
     }
 
     fn write_with_sections(&self, out: &mut dyn io::Write) -> postcard::Result<()> {
-        let Sections { seals, base, transactions, deliveries, link, remote, deduplication } = &self.sections;
+        let Sections { seals, base, transactions, deliveries, link, cuts, remote, deduplication } =
+            &self.sections;
         let timelines = remote.as_ref().and_then(Remote::timelines);
         let drops = drops(deliveries);
         let locks = locks(deliveries);
@@ -176,6 +179,7 @@ impl Stored {
             tagged(&dated_ids),
             tagged(&following_ids),
             tagged(&deadlines),
+            tagged(cuts),
         ];
 
         let count = sections.iter().flatten().count();
@@ -185,7 +189,7 @@ impl Stored {
 
     /// Fails at an unknown section: a replica without that state would differ from the others.
     fn with_sections(mut self, tagged: Vec<Tagged<'_>>) -> Option<Self> {
-        let Sections { seals, base, transactions, deliveries, link, remote, deduplication } =
+        let Sections { seals, base, transactions, deliveries, link, cuts, remote, deduplication } =
             &mut self.sections;
 
         for (tag, bytes) in tagged {
@@ -196,6 +200,7 @@ impl Stored {
                 Deliveries::TAG => *deliveries = Some(decode(bytes)?),
                 Ages::TAG => self.ages = Some(decode(bytes)?),
                 LinkState::TAG => *link = Some(decode(bytes)?),
+                CopyCuts::TAG => *cuts = Some(decode(bytes)?),
                 Remote::TAG => *remote = Some(decode(bytes)?),
                 RowTimelines::TAG => *remote = Some(remote.take()?.with_timelines(decode(bytes)?)?),
                 DropsByGroup::TAG => deliveries.as_mut()?.ledger.restore_drops(decode(bytes)?)?,
@@ -210,7 +215,7 @@ impl Stored {
     }
 
     fn sections_fit(&self) -> bool {
-        let Sections { seals, base, transactions, deliveries, link, remote, deduplication: _ } =
+        let Sections { seals, base, transactions, deliveries, link, cuts, remote, deduplication: _ } =
             &self.sections;
         let offsets = &(self.start..self.end);
 
@@ -220,6 +225,7 @@ impl Stored {
             && fits(deliveries, offsets)
             && fits(&self.ages, offsets)
             && fits(link, offsets)
+            && fits(cuts, offsets)
             && fits(remote, offsets)
     }
 }

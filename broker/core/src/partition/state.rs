@@ -19,9 +19,9 @@ use super::index::{BatchIndex, BatchPosition, Latest};
 use super::producers::table::SharedProducers;
 use super::share::deliveries::Deliveries;
 use super::snapshot::Sections;
-use super::summary::Placed;
+use super::summary::{BatchKind, Placed};
 use super::transactions::open::{OpenTxns, Transactions, TxnEvent};
-use crate::link::LinkState;
+use crate::link::{CopyCuts, LinkState};
 use crate::record::{LeaderEpoch, Offset};
 
 /// The positions of a partition's committed batches, and its leader epochs. Each section adds its methods in its
@@ -58,12 +58,15 @@ pub(crate) struct Inner {
     pub(crate) sections: Sections,
     /// The state of the link after a step that is not in the log. Not replicated.
     pub(crate) link_heard: Option<LinkState>,
+    /// All batches from this offset on belong to open transactions, so a copy need not wait for them. Not replicated.
+    pub(crate) open_tail: Option<Offset>,
 }
 
 impl Inner {
     /// The last stable offset.
     pub(crate) fn stable(&self) -> Offset {
         let unstable = self.sections.transactions.as_ref().and_then(Transactions::first_unstable);
+        let unstable = unstable.or_else(|| self.sections.cuts.as_ref().and_then(CopyCuts::first_unstable));
         unstable.map_or(self.end, |first| first.max(self.start))
     }
 
@@ -195,6 +198,13 @@ impl PartitionState {
             follows_seal || follows_step || follows_settles,
         );
         inner.end = batch.summary.end;
+
+        let is_open = batch.summary.kind == BatchKind::Transactional;
+        inner.open_tail = is_open.then_some(inner.open_tail.unwrap_or(place.base_offset));
+        // A topic becomes writable without a cut if its config is deleted by hand.
+        if let Some(cuts) = inner.sections.cuts.as_mut().filter(|_| batch.summary.kind != BatchKind::Copied) {
+            cuts.keep_all();
+        }
         inner.stable()
     }
 

@@ -122,3 +122,8 @@ pub const ACL_SOURCE_TAG: i32 = 10_070;
 /// of this broker admits such a client. Each topic has one byte, which is 1 if the ACLs let such a client read the
 /// topic from any address. The topic need not exist.
 pub const ANONYMOUS_TAG: i32 = 10_071;
+
+/// In ListTransactions: the name of a topic that the client may read. The response lists no transactions, but has a new
+/// [`SourceCut`](crate::link::SourceCut) or the reason of a failure, in JSON. In a partition of ListOffsets: empty in
+/// the request, and the [`CutStatus`](crate::link::CutStatus) as JSON in the response.
+pub const CUT_TAG: i32 = 10_080;

@@ -188,13 +188,7 @@ fn trimmed(batch: &Batch, from: Offset, last_delta: i32) -> Result<Bytes, BatchE
 
 /// What stands for the last offset of a batch, if that has no committed record. Consumers skip it.
 fn marker_for(batch: &Batch) -> ControlBatch {
-    let header = batch.header();
-    ControlBatch::decode(batch.bytes()).unwrap_or(ControlBatch {
-        producer_id: header.producer_id.max(0),
-        producer_epoch: header.producer_epoch.max(0),
-        commit: false,
-        timestamp_ms: header.max_timestamp,
-    })
+    ControlBatch::decode(batch.bytes()).unwrap_or(ControlBatch::in_place_of(batch.header()))
 }
 
 #[cfg(test)]

@@ -29,6 +29,16 @@ pub struct ControlBatch {
 }
 
 impl ControlBatch {
+    /// The abort marker that stands for a batch whose records are left out.
+    pub(crate) fn in_place_of(header: &BatchHeader) -> Self {
+        Self {
+            producer_id: header.producer_id.max(0),
+            producer_epoch: header.producer_epoch.max(0),
+            commit: false,
+            timestamp_ms: header.max_timestamp,
+        }
+    }
+
     /// Encodes it for this place in a partition.
     pub fn encode(self, offset: Offset, leader_epoch: Option<LeaderEpoch>) -> Bytes {
         self.encode_after(offset, 0, leader_epoch)

@@ -2,6 +2,7 @@
 //!
 //! Every record keeps its offset, timestamp, key, value and headers, and the leader epoch and codec of its batch. A new batch
 //! begins and ends at a real record, so none is empty. It has no producer id: the state of producers is in snapshots.
+//! It stays transactional if its records were, so that a [cut](crate::cut) can still exclude them.
 
 use std::ops::Range;
 
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use super::compressed::compress;
 use super::decoded::{DecodedBatch, StoredRecord};
 use super::error::BatchError;
-use super::header::{BatchHeader, CODEC_MASK, LOG_APPEND_TIME};
+use super::header::{BatchHeader, CODEC_MASK, LOG_APPEND_TIME, TRANSACTIONAL};
 use super::position::Offset;
 use super::rules::NO_TIMESTAMP;
 use super::run::Batches;
@@ -19,6 +20,9 @@ use super::walk::{put_varint, varint_bytes};
 /// Batches with different base timestamps are merged only within this range, which ends in 2109. No delta can overflow then.
 /// And sarama, which reads a negative base timestamp as none, still gets the right sums.
 pub(super) const ORDINARY_TIMES: Range<i64> = 0..1 << 42;
+
+/// The attributes that a new batch takes from the batches of its records.
+const KEPT_ATTRIBUTES: i16 = CODEC_MASK | LOG_APPEND_TIME | TRANSACTIONAL;
 
 /// Filters batches, and merges what is left of small neighbours.
 #[derive(Debug)]
@@ -157,7 +161,7 @@ impl OpenBatch {
     fn like(source: &BatchHeader, first: Offset) -> Self {
         let header = BatchHeader {
             base_offset: first.as_i64(),
-            attributes: source.attributes & (CODEC_MASK | LOG_APPEND_TIME),
+            attributes: source.attributes & KEPT_ATTRIBUTES,
             max_timestamp: if source.is_log_append_time() { source.max_timestamp } else { NO_TIMESTAMP },
             producer_id: -1,
             producer_epoch: -1,
@@ -181,7 +185,7 @@ impl OpenBatch {
         };
         has_same_times
             && own.leader_epoch == other.leader_epoch
-            && own.attributes == other.attributes & (CODEC_MASK | LOG_APPEND_TIME)
+            && own.attributes == other.attributes & KEPT_ATTRIBUTES
             && source.batch().end_offset().since(Offset::new(own.base_offset)) <= i32::MAX as u64
             && self.plain.len() + survivors.bytes <= most
     }

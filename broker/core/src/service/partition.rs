@@ -12,7 +12,7 @@ use super::compaction::CompactionStatus;
 use super::fetched::{Fetched, Sending};
 use super::security::Denied;
 use super::transaction::{AbortedTxn, TransactionError};
-use crate::link::LinkState;
+use crate::link::{CutStatus, LinkState};
 use crate::record::named::{FoundJob, IdHash, Repeats};
 use crate::record::{Isolation, LeaderEpoch, Offset};
 
@@ -209,6 +209,11 @@ pub trait PartitionRead: Send + Sync + 'static {
 
     /// How far a link has come. `None` if none has written to the partition.
     fn link(&self) -> Option<LinkState> {
+        None
+    }
+
+    /// What a link needs to know to store a cut.
+    fn cut_status(&self) -> Option<CutStatus> {
         None
     }
 

@@ -10,7 +10,7 @@ use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::partition::{PartitionError, PartitionRead};
-use crate::link::CheckedCopy;
+use crate::link::{CheckedCopy, CutCommand};
 use crate::record::named::{BatchIds, Repeat};
 use crate::record::{CheckedBatch, DEFAULT_MAX_BATCH_BYTES, LeaderEpoch, Offset, RecordRules};
 
@@ -195,6 +195,20 @@ pub trait Partitions: Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<Pending, PartitionError> {
         let _ = (topic, partition, step, timeout);
+        Err(PartitionError::NotLinked)
+    }
+
+    /// Like [`start_copy`](Self::start_copy) for a command about the cuts of a copy.
+    ///
+    /// # Errors
+    /// The same. [`PartitionError::StaleCopy`] means that the copy has refused the command.
+    fn start_cut_command(
+        &self,
+        _topic: TopicKey<'_>,
+        _partition: i32,
+        _command: CutCommand,
+        _timeout: Duration,
+    ) -> Result<Pending, PartitionError> {
         Err(PartitionError::NotLinked)
     }
 

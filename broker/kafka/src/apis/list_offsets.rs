@@ -10,7 +10,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use broker_core::protocol::tags::{FIND_ID_TAG, KEEP_BYTES_TAG, LINK_TAG};
+use broker_core::protocol::tags::{CUT_TAG, FIND_ID_TAG, KEEP_BYTES_TAG, LINK_TAG};
 use broker_core::record::named::IdHash;
 use broker_core::record::{Isolation, LeaderEpoch, Located, Offset};
 use broker_core::search::{Search, first_batch};
@@ -23,7 +23,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
-use manager_metadata::access::Operation;
+use manager_metadata::access::{Operation, Resource};
 use tokio::time::Instant;
 
 use super::call::{Call, CallError};
@@ -165,6 +165,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             };
 
             let is_link_wanted = found.is_ok() && partition.unknown_tagged_fields.contains_key(&LINK_TAG);
+            let is_cut_wanted = found.is_ok() && partition.unknown_tagged_fields.contains_key(&CUT_TAG);
             let id = wanted_id(partition).filter(|_| found.is_ok());
             let mut response = response(partition, found, version);
             if let Some(job) = id.and_then(|id| job_with_id(call.backend(), &topic.name, partition, id)) {
@@ -172,6 +173,9 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             }
             if is_link_wanted && let Some(state) = link_state(call.backend(), &topic.name, partition) {
                 response.unknown_tagged_fields.insert(LINK_TAG, state.into());
+            }
+            if is_cut_wanted && let Some(status) = cut_status(&call, &topic.name, partition) {
+                response.unknown_tagged_fields.insert(CUT_TAG, status.into());
             }
             partitions.push(response);
         }
@@ -200,6 +204,15 @@ fn job_with_id(
 /// The content of [`LINK_TAG`].
 fn link_state(backend: &dyn Backend, topic: &str, requested: &ListOffsetsPartition) -> Option<Vec<u8>> {
     serde_json::to_vec(&backend.partition(topic.into(), requested.partition_index).ok()?.link()?).ok()
+}
+
+/// The content of [`CUT_TAG`].
+fn cut_status(call: &Call<'_>, topic: &str, requested: &ListOffsetsPartition) -> Option<Vec<u8>> {
+    let mut status = call.backend().partition(topic.into(), requested.partition_index).ok()?.cut_status()?;
+    if let Some(cuts) = &mut status.cuts {
+        cuts.retain_groups(|group| call.authorizer().may(Operation::Describe, Resource::Group(group)));
+    }
+    serde_json::to_vec(&status).ok()
 }
 
 /// Confirms that this broker still leads each partition: see [`Partitions::confirm_leader`]. The confirmations run together,

@@ -1,7 +1,8 @@
 //! ListTransactions: the transactional ids that this broker coordinates (KIP-664, KIP-994, KIP-1152).
-//! Tools ask every broker.
+//! Tools ask every broker. A link uses the request to take a cut: see [`CUT_TAG`].
 
 use broker_core::protocol::pattern::Pattern;
+use broker_core::protocol::tags::CUT_TAG;
 use broker_core::record::now_ms;
 use broker_core::service::transaction::{TransactionFilter, TransactionState};
 use kafka_protocol::ResponseError;
@@ -34,6 +35,11 @@ const UNUSED_STATES: [&str; 2] = ["PrepareEpochFence", "Dead"];
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: ListTransactionsRequest = call.decode().await?;
+    if let Some(readable) = request.unknown_tagged_fields.get(&CUT_TAG) {
+        let response = take_cut(&call, &String::from_utf8_lossy(readable)).await;
+        return call.answer_of_any_size(&response).await;
+    }
+
     let is_wanted =
         |state: &TransactionState| request.state_filters.iter().any(|name| name.as_str() == state.name());
     let mut producers: Vec<_> = request.producer_id_filters.iter().map(|id| id.0).collect();
@@ -73,6 +79,24 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         Err(error) => response.with_error_code(error_code::of_transaction(error, true).code()),
     };
     call.answer_of_any_size(&response).await
+}
+
+/// A cut delays all commits for a moment, so the client must at least be allowed to read some topic.
+async fn take_cut(call: &Call<'_>, readable: &str) -> ListTransactionsResponse {
+    let response = ListTransactionsResponse::default();
+    if let Err(denied) = call.authorizer().topic(Operation::Read, readable) {
+        return response.with_error_code(error_code::of_denied(denied).code());
+    }
+
+    let mut outcome = call.backend().take_cut().await;
+    if let Ok(cut) = &mut outcome {
+        let authorizer = call.authorizer();
+        cut.topics.retain(|topic| authorizer.may(Operation::Describe, Resource::Topic(&topic.name)));
+        for (_, offsets) in cut.topics.iter_mut().flat_map(|topic| &mut topic.partitions).flatten() {
+            offsets.retain(|it| authorizer.may(Operation::Describe, Resource::Group(&it.group)));
+        }
+    }
+    response.with_unknown_tagged_field(CUT_TAG, serde_json::to_vec(&outcome).unwrap_or_default().into())
 }
 
 #[cfg(any(test, feature = "testing"))]

@@ -266,7 +266,7 @@ impl Link {
 
         // Without an origin, only the records show that this is the topic that was copied.
         if Origin::recorded(&it.topic).is_none() && !it.is_restored {
-            let logs = self.logs(&it.partition, [topic.id, it.topic.id]);
+            let logs = self.logs(&it.partition, [topic.id, it.topic.id], false);
             if let Some(offset) = logs.last_mismatch(it.cutover, it.is_compacted()).await? {
                 return Err(Failure::OtherHistory(offset));
             }

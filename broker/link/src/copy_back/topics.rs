@@ -7,6 +7,7 @@ use std::sync::Arc;
 use broker_client::admin::NewTopic;
 use broker_client::retention::Limits;
 use broker_client::{ErrorKind, TopicPartition};
+use broker_core::link::CopyCuts;
 use broker_core::record::Isolation;
 use kafka_protocol::ResponseError;
 use manager_metadata::configs::table::{
@@ -90,6 +91,8 @@ impl Link {
             .complete()
             .map_err(Error::Destination)?;
 
+        let cuts = self.destination.cut_statuses(&all).await.complete().map_err(Error::Destination)?;
+
         let mut returning = Vec::new();
         for (name, topic) in topics {
             let topic = Arc::new(topic);
@@ -107,6 +110,15 @@ impl Link {
                 let state = states[&partition];
                 let bounds = bounds[&partition];
                 let cutover = state.map_or(0, |state| state.end.as_i64());
+                let hidden_from = cuts[&partition].cuts.as_ref().and_then(CopyCuts::hidden_from);
+                if let Some(offset) = hidden_from.filter(|_| at_source.is_some() && !is_linked) {
+                    let text = format!(
+                        "{name}/{number} has transactions at the source, starting at offset {offset}, that the forced \
+                         promotion has left out. If you accept this difference, the source gets the results of these \
+                         transactions a second time"
+                    );
+                    report.add(Kind::Foreign, &name, text);
+                }
                 let mut it = Returning {
                     exists: at_source.as_ref().is_some_and(|topic| number < topic.partitions),
                     has_gaps: state.is_some_and(|state| state.missed > 0 || state.stop.is_some())

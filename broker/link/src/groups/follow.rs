@@ -2,7 +2,8 @@
 //!
 //! A program may read one topic and write another. If its position reached the destination before its output, it would skip that
 //! work after a forced promotion. So the link reads the positions, then the high watermarks of all partitions, and sets the
-//! positions only once every copy has reached its high watermark. No clock takes part.
+//! positions only once every copy has reached its high watermark. Only stable records count, because a promotion may
+//! hide the others. No clock takes part.
 //!
 //! The program may also delete the input that it has read. So the link reads the log start offsets before the
 //! positions, and releases them to the workers only after it has set those positions.
@@ -82,19 +83,18 @@ impl Link {
     /// The high watermarks of all chosen topics, also of those that were created a moment ago.
     async fn source_ends(&self, diff: &TopicDiff) -> Result<Ends, Error> {
         let metadata = self.source.metadata(None).await?;
-        let topics = chosen(&metadata, &self.topics).filter(|(name, _)| !is_left_out(diff, name));
+        let topics = chosen(&metadata, &self.topics).filter(|(name, _)| !diff.is_left_out(name));
         let all: Vec<_> =
             topics.flat_map(|(name, topic)| partitions(name, 0..topic.partitions.len() as i32)).collect();
         self.source.offsets(&all, OffsetSpec::End).await.complete()
     }
 
     async fn copied(&self, diff: &TopicDiff) -> BTreeMap<TopicPartition, Destination> {
-        let states = self.destination.with_stale_offsets().link_states(&diff.linked_partitions()).await.known;
-        let copies = states.into_iter().filter_map(|(partition, state)| {
-            Some((
-                partition,
-                Destination { start: state?.start.as_i64(), end: state?.end.as_i64(), is_promoted: false },
-            ))
+        let states =
+            self.destination.with_stale_offsets().stable_link_states(&diff.linked_partitions()).await.known;
+        let copies = states.into_iter().filter_map(|(partition, (state, stable))| {
+            let end = state?.end.as_i64().min(stable);
+            Some((partition, Destination { start: state?.start.as_i64(), end, is_promoted: false }))
         });
         copies.collect()
     }
@@ -241,11 +241,6 @@ impl Snapshot {
         };
         self.ends.iter().find(is_behind).map(|(partition, _)| partition)
     }
-}
-
-/// Whether the link will never copy this topic unless someone acts. The status names such a topic, and positions do not wait for it.
-fn is_left_out(diff: &TopicDiff, name: &str) -> bool {
-    diff.conflicts.contains_key(name) || diff.orphaned.contains_key(name) || diff.deleted.contains(name)
 }
 
 /// The promoted partitions, in which groups can move after the promotion. There are none once a topic is in the way, or the source

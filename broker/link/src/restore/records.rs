@@ -70,7 +70,7 @@ pub(super) struct Copied {
     pub(super) gaps: BTreeSet<Gap>,
     pub(super) findings: Findings,
     pub(super) has_transactions: bool,
-    /// Whether a transaction may have ended after the moment from which the groups resume.
+    /// Whether a transaction may have ended after the moment from which the groups resume, and no cut excludes it.
     pub(super) has_recent_transactions: bool,
 }
 
@@ -177,11 +177,12 @@ impl<'a> Job<'a> {
                 Err(failure) if failure.may_pass() && failing_for < STALL_TIMEOUT => sleep(PAUSE).await,
                 Err(failure) => return Err(failure),
                 Ok(findings) => {
+                    let is_cut = self.extent.cut.is_some() && self.gaps.is_empty();
                     return Ok(Copied {
                         offsets: self.copy.start.as_i64()..self.copy.end.as_i64(),
                         findings,
                         has_transactions: self.transactions_end.is_some(),
-                        has_recent_transactions: self.transactions_end > Some(self.settled_end()),
+                        has_recent_transactions: !is_cut && self.transactions_end > Some(self.settled_end()),
                         gaps: self.gaps,
                     });
                 }

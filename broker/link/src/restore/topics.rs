@@ -51,7 +51,10 @@ impl Existing {
     ) -> Result<Self, Error> {
         let conflict = |why: &str| Ok(Self::Conflict(why.to_owned()));
         let has_partitions = present.partitions as usize == wanted.partitions.len();
-        let is_same = |origin: &Origin| origin.has_source_of(&Origin::new(backup, wanted)) && has_partitions;
+        let cut = backup.cut_of(wanted).map(|id| id.to_string());
+        let is_same = |origin: &Origin| {
+            origin.has_source_of(&Origin::new(backup, wanted)) && has_partitions && origin.cut == cut
+        };
         let is_linked_to_it = present.source() == Some((&backup.folder.cluster, &wanted.id.to_string()));
         // Without an origin, only the latest state of the first timeline can have been copied.
         let is_plain =
@@ -185,6 +188,7 @@ impl<'a> Creator<'a> {
         if self.has_origins {
             let mut origin = Origin::new(self.backup, topic);
             origin.has_gaps = self.allows_gaps;
+            origin.cut = self.backup.cut_of(topic).map(|id| id.to_string());
             origin.renamed_to = (name != topic.name).then(|| name.to_owned());
             configs.insert(ORIGIN.name.to_owned(), origin.to_string());
         }

@@ -84,9 +84,10 @@ impl Logs {
 
 impl Link {
     /// `ids` are those of the topic at the source and in the destination.
-    pub(crate) fn logs(&self, partition: &TopicPartition, ids: [Uuid; 2]) -> Logs {
+    pub(crate) fn logs(&self, partition: &TopicPartition, ids: [Uuid; 2], is_linked: bool) -> Logs {
         let source = Reader::new(&self.source, &self.pacer, partition, ids[0]);
-        Logs([source, Reader::new(&self.destination, &Pacer::default(), partition, ids[1])])
+        let copy = Reader::new(&self.destination, &Pacer::default(), partition, ids[1]);
+        Logs([source, if is_linked { copy.including_unstable() } else { copy }])
     }
 
     /// Decides whether a source that no longer shows the last copied batch has replaced records.
@@ -95,7 +96,7 @@ impl Link {
         partition: &Partition,
         state: &LinkState,
     ) -> Result<Option<LinkStop>, Error> {
-        let logs = self.logs(&partition.key(), [partition.topic.source_id, partition.topic.id]);
+        let logs = self.logs(&partition.key(), [partition.topic.source_id, partition.topic.id], true);
         let mismatch = logs.last_mismatch(state.end.as_i64(), false).await?;
         Ok(mismatch.map(|from| LinkStop::Diverged { from }))
     }
@@ -117,7 +118,7 @@ impl Link {
         let done = Cell::new(0_u64);
 
         let comparisons = stream::iter(jobs).map(async |(partition, shared, Pair { source, copy })| {
-            let logs = self.logs(partition, [source.id, copy.id]);
+            let logs = self.logs(partition, [source.id, copy.id], copy.source().is_some());
             let is_compacted = source.is_compacted() || copy.is_compacted();
             let advance = |offsets| done.set(done.get().saturating_add(offsets));
             (partition, is_compacted, logs.compare(shared.start..shared.end, is_compacted, advance).await)

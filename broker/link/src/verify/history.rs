@@ -17,9 +17,11 @@ use crate::link::Link;
 use crate::reader::MAX_THROTTLED;
 use crate::report::{Kind, Report};
 use crate::requests::{self, FetchLimits, Partition, each, is_omitted, is_out_of_range};
+use broker_core::record::Isolation;
 
 /// A Fetch that asks for the last batch of each partition.
-const LAST_BATCHES: FetchLimits = FetchLimits { max_bytes: 16 << 20, wait: Duration::ZERO };
+const LAST_BATCHES: FetchLimits =
+    FetchLimits { max_bytes: 16 << 20, wait: Duration::ZERO, isolation: Isolation::ReadCommitted };
 
 /// Why a partition cannot go on, if it cannot.
 type Outcome<'a> = (&'a Partition, Result<Option<LinkStop>, Error>);

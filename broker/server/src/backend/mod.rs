@@ -59,6 +59,7 @@ use crate::listeners::Listeners;
 use crate::pace::Pace;
 use crate::replicas::registry::Registry;
 use crate::share::state::Shares;
+use crate::transactions::cuts::Cuts;
 
 /// How long clients of a broker that has just started wait for its first answers, at most.
 const CATCH_UP: Duration = Duration::from_secs(1);
@@ -74,6 +75,7 @@ pub struct ClusterBackend {
     pub(crate) peer_calls: PeerCalls,
     kafka_ports: KafkaPorts,
     pub(crate) transfers: Transfers,
+    pub(crate) cuts: Cuts,
     remote_leaders: RemoteLeaders,
     history: Mutex<History>,
     producing: Producing,
@@ -118,6 +120,7 @@ impl ClusterBackend {
             peer_calls: PeerCalls::new(client.clone()),
             kafka_ports: KafkaPorts::new(settings.id, this.clone(), kafka_certificates),
             transfers: Transfers::default(),
+            cuts: Cuts::default(),
             remote_leaders: RemoteLeaders::default(),
             history: Mutex::default(),
             producing: Producing::new(client.handle().clone()),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker_core::link::CheckedCopy;
+use broker_core::link::{CheckedCopy, CutCommand};
 use broker_core::partition::{Aging, Command, PartitionReader, producers_of};
 use broker_core::record::named::{BatchIds, Repeat};
 use broker_core::record::{
@@ -316,6 +316,31 @@ impl Partitions for ClusterBackend {
                 self.producing.start(group, view, step.bytes, timeout, ProposeOptions::default()).await
             }
         }
+    }
+
+    fn start_cut_command(
+        &self,
+        topic: TopicKey<'_>,
+        partition: i32,
+        command: CutCommand,
+        timeout: Duration,
+    ) -> Result<Pending, PartitionError> {
+        let (group, reader) = self.hosted(topic, partition, Usage::Copy)?;
+        if self.metadata().level() < FeatureLevel::CUTS {
+            return Err(PartitionError::NotReady);
+        }
+
+        let handle = self.handle().clone();
+        let PartitionView { log_start, high_watermark, .. } = *reader.watch().borrow();
+        let submitted =
+            tokio::spawn(
+                async move { handle.submit(group, Command::Cut(command).to_bytes(), timeout).await },
+            );
+        Ok(Box::pin(async move {
+            let answer = produce::done(submitted.await.map_err(|_| PartitionError::Stopping)?)?;
+            let produced = Produced { base_offset: high_watermark, log_start };
+            if answer[..] == [1] { Ok(produced) } else { Err(PartitionError::StaleCopy) }
+        }))
     }
 
     async fn delete_records(

@@ -120,6 +120,12 @@ impl Backups {
         is_backed_up.then(|| reader.state().tiers(|tiers| tiers.uploaded_end()))
     }
 
+    /// How far the last state file of this leader shows a partition as uploaded.
+    pub(crate) fn published_end(&self, group: GroupId) -> Offset {
+        let uploader = self.led.lock().get(&group).and_then(|led| led.uploader.clone());
+        uploader.map_or(Offset::ZERO, |uploader| uploader.status().published_end)
+    }
+
     /// Has the records before `end` uploaded without waiting for the interval.
     pub(crate) fn expedite(&self, group: GroupId, end: Offset) {
         let uploader = self.led.lock().get(&group).and_then(|led| led.uploader.clone());

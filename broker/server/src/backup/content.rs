@@ -4,14 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_bucket::publish::LedPartitions;
-use broker_bucket::state::{Catalog, CatalogTopic, Committed, Configs, CoordinatorEntry, Quota};
+use broker_bucket::state::{
+    Catalog, CatalogCut, CatalogTopic, Committed, Configs, CoordinatorEntry, Quota, StoredCut,
+};
 use broker_coordinators::group::GroupStore;
+use broker_coordinators::transaction::cut::Cut;
+use broker_core::cut::CutOffset;
 use broker_core::protocol::acl::Acl;
 use broker_core::share::CapturedQueue;
 use broker_kafka::client_quota;
 use manager_metadata::configs::table::{CLEANUP_POLICY, TOPIC_CONFIGS};
 use manager_metadata::configs::{Origin, cluster};
-use manager_metadata::{InternalTopic, Metadata, Topic};
+use manager_metadata::{FeatureLevel, InternalTopic, Metadata, Topic};
 
 use super::backups::PartitionBackup;
 use crate::config::Exposure;
@@ -112,6 +116,43 @@ pub(super) fn catalog(metadata: &Metadata, exposure: Exposure) -> Catalog {
         requires_login: metadata.access().is_on() || exposure.requires_login,
         ..Catalog::default()
     }
+}
+
+/// The cut for the catalog of this metadata, which was read after the attempt. `None` below feature level 15.
+pub(super) fn cut(metadata: &Metadata, attempt: Option<Result<Cut, String>>) -> Option<CatalogCut> {
+    if metadata.level() < FeatureLevel::CUTS {
+        return None;
+    }
+    let mut cut = match attempt {
+        Some(Ok(cut)) => cut,
+        Some(Err(why)) => return Some(CatalogCut::Failed(why)),
+        None if has_transactions(metadata) => {
+            return Some(CatalogCut::Failed("the first transaction has just begun".to_owned()));
+        }
+        None => return Some(CatalogCut::NoTransactions),
+    };
+
+    let mut stored = StoredCut { id: cut.id, ..StoredCut::default() };
+    let topics = metadata.topics().filter(|topic| !topic.kind.is_internal() && metadata.is_backed_up(topic));
+    for group in topics.flat_map(|topic| &topic.partitions).map(|partition| partition.group) {
+        match cut.partitions.remove(&group) {
+            Some(reading) => {
+                stored.partitions.insert(group, reading.cut);
+                stored.backed_up_ends.insert(group, reading.backed_up_end);
+            }
+            None => stored.unknown.push(group),
+        }
+    }
+    for (topic, partition, CutOffset { group, offset, metadata }) in cut.offsets {
+        let committed = Committed { topic: topic.as_uuid(), partition: partition.as_u32(), offset, metadata };
+        stored.offsets.entry(group).or_default().push(committed);
+    }
+    Some(CatalogCut::Taken(stored))
+}
+
+/// Whether any client has used transactions.
+pub(super) fn has_transactions(metadata: &Metadata) -> bool {
+    metadata.internal_topic(InternalTopic::TransactionState).is_some()
 }
 
 fn described(metadata: &Metadata, topic: &Topic) -> CatalogTopic {

@@ -238,6 +238,14 @@ impl Backups {
                 skew_ms / 1_000
             )
         });
+        let cut = published.cut_ms.filter(|_| late.is_none() && published.failure.is_none()).and_then(|time_ms| {
+            let minutes = u64::try_from(now_ms() - time_ms).ok().filter(|age_ms| *age_ms > late_ms)? / 60_000;
+            let why = published.cut_failure.as_deref().unwrap_or("a partition has no leader, or its backup is behind");
+            Some(format!(
+                "reports that a restore would leave out the transactions of the last {minutes} minutes, because the \
+                 backup has reached no newer cut: {why}"
+            ))
+        });
         let future = (expiry.future_files > 0).then(|| {
             format!(
                 "found state files with future timestamps in the bucket ({}), so a clock is or was wrong. `flotilla \
@@ -255,7 +263,7 @@ impl Backups {
             )
         });
         late.into_iter()
-            .chain([skew, future, suspended].into_iter().flatten().map(Finding::general))
+            .chain([skew, cut, future, suspended].into_iter().flatten().map(Finding::general))
             .collect()
     }
 
@@ -267,6 +275,12 @@ impl Backups {
             "flotilla_backup_age_seconds",
             "Age of the oldest recovery point among the partitions that this broker leads. 0 if no bucket is configured.",
             report.oldest_ms().map_or(0, |time_ms| (now_ms() - time_ms).max(0)) as f64 / 1e3,
+        );
+        page.float(
+            "flotilla_backup_cut_age_seconds",
+            "Age of the newest cut that the backup has reached. A restore leaves out later transactions. 0 unless this \
+             broker writes the catalog of the backup.",
+            report.published.cut_ms.map_or(0, |time_ms| (now_ms() - time_ms).max(0)) as f64 / 1e3,
         );
         page.gauge(
             "flotilla_backup_problems",
@@ -305,6 +319,9 @@ impl Report {
 
     fn oldest_ms(&self) -> Option<i64> {
         let of_partitions = self.summary.oldest.as_ref().map(|(time_ms, _)| *time_ms);
-        [of_partitions, self.published.written_ms, self.published.complete_ms].into_iter().flatten().min()
+        [of_partitions, self.published.written_ms, self.published.complete_ms, self.published.cut_ms]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }

@@ -15,6 +15,7 @@ use broker_bucket::store::StoreError;
 use broker_bucket::{ClusterFolder, Moment};
 use broker_core::partition::TimelineId;
 use flotilla_ops::rounds;
+use futures_util::future::OptionFuture;
 use manager_metadata::configs::cluster::bucket::BUCKET_ID;
 use manager_metadata::configs::{ConfigChange, ConfigResource};
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
@@ -23,7 +24,7 @@ use tokio::time::{sleep, timeout};
 use super::backups::Bucket;
 use super::checkpoint::CheckpointFile;
 use super::content;
-use crate::config::Exposure;
+use crate::backend::ClusterBackend;
 use crate::leaders;
 use crate::replicas::registry::Registry;
 
@@ -31,22 +32,19 @@ use crate::replicas::registry::Registry;
 const TICK_MS_MAX: u64 = 250;
 
 struct States<'a> {
+    backend: &'a ClusterBackend,
     client: &'a ManagerClient,
     registry: &'a Registry,
     bucket: &'a Bucket,
     file: CheckpointFile,
-    exposure: Exposure,
 }
 
 /// Runs until the node stops.
-pub(crate) async fn run(
-    client: ManagerClient,
-    registry: Arc<Registry>,
-    file: CheckpointFile,
-    exposure: Exposure,
-) {
+pub(crate) async fn run(backend: Arc<ClusterBackend>, file: CheckpointFile) {
+    let client = &backend.client;
+    let registry = backend.registry();
     let Some(bucket) = &registry.backups.bucket else { return };
-    let states = States { client: &client, registry: &registry, bucket, file: file.clone(), exposure };
+    let states = States { backend: &backend, client, registry, bucket, file: file.clone() };
     let Ok(checkpoint) = tokio::task::spawn_blocking(move || file.load()).await else { return };
     registry.backups.report.lock().published.written_ms = checkpoint.written_ms;
     // The next start may lack `--moved`. If the disk refuses the file, the publisher reports that.
@@ -216,9 +214,14 @@ impl StateHost for States<'_> {
     }
 
     async fn catalog(&self) -> Option<(u64, Catalog)> {
+        // The cut comes first, so that the catalog lists every topic of its transactions.
+        let has_transactions = content::has_transactions(&self.backend.metadata());
+        let attempt = OptionFuture::from(has_transactions.then(|| self.backend.cut())).await;
+
         // Without the managers the recovery point stands still, and the status has that problem already.
         let metadata = self.client.read_current().await.ok()?;
-        Some((metadata.changed_at().as_u64(), content::catalog(&metadata, self.exposure)))
+        let catalog = content::catalog(&metadata, self.backend.exposure);
+        Some((metadata.changed_at().as_u64(), Catalog { cut: content::cut(&metadata, attempt), ..catalog }))
     }
 
     fn led(&self) -> LedPartitions {

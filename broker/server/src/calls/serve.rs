@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_coordinators::calls::{Call, Receiver, Response, Way};
-use broker_coordinators::transaction::{markers, participant};
+use broker_coordinators::transaction::{cut, markers, participant};
 use broker_core::service::Partitions;
 use flotilla_ops::task;
 use raft_core::NodeId;
@@ -51,6 +51,7 @@ async fn answer(backend: &ClusterBackend, from: NodeId, call: Call, receiver: Re
             Response::ShareConfigs(Box::pin(backend.confirm_configs(&groups, Way::Direct)).await)
         }
         Call::ShareUses(question) => Response::ShareUses(backend.report_uses(&question)),
+        Call::Cut(call) => Box::pin(cut::answer(&Host(backend), call)).await,
         Call::HandOver(groups) => {
             Box::pin(hand_over_now(&backend.client, &backend.shares, &groups)).await;
             Response::HandOver

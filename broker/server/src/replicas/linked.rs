@@ -20,6 +20,8 @@ const LATE_MS: u64 = 300_000;
 pub(crate) struct Linked<'a> {
     partitions: Vec<(&'a str, usize, LinkState)>,
     totals: LinkTotals,
+    /// For how long the oldest copied transaction has waited for a cut, in milliseconds.
+    cut_age_ms: u64,
     /// What links have reported on the topics whose first partition this broker leads, each with that topic.
     reported: Vec<(&'a str, String)>,
 }
@@ -29,6 +31,7 @@ impl<'a> Linked<'a> {
         let led = |group| registry.get(group).filter(|reader| reader.watch().borrow().serving().is_ok());
         let mut partitions = Vec::new();
         let mut reported = Vec::new();
+        let mut cut_age_ms = 0;
 
         let mut topics: Vec<_> = metadata.linked_topics().collect();
         topics.sort_unstable_by_key(|topic| topic.name.as_str());
@@ -42,13 +45,14 @@ impl<'a> Linked<'a> {
             }
 
             for (number, partition) in topic.partitions.iter().enumerate() {
-                let state = led(partition.group).map(|reader| reader.link().unwrap_or_default());
-                partitions.extend(state.map(|state| (name, number, state)));
+                let Some(reader) = led(partition.group) else { continue };
+                partitions.push((name, number, reader.link().unwrap_or_default()));
+                cut_age_ms = cut_age_ms.max(reader.state().cut_status().age_ms(now_ms()));
             }
         }
 
         let totals = LinkTotals::of(partitions.iter().map(|(.., state)| state), now_ms());
-        Self { partitions, totals, reported }
+        Self { partitions, totals, cut_age_ms, reported }
     }
 
     /// Each continues "broker 1 ".
@@ -75,7 +79,16 @@ impl<'a> Linked<'a> {
 
     /// Continues "broker 1 ".
     pub(crate) fn notice(&self) -> Option<Finding> {
-        let lag_ms = self.totals.lag_ms.filter(|lag| *lag >= LATE_MS && self.totals.stopped == 0)?;
+        let Some(lag_ms) = self.totals.lag_ms.filter(|lag| *lag >= LATE_MS && self.totals.stopped == 0)
+        else {
+            return (self.cut_age_ms >= LATE_MS).then(|| {
+                Finding::general(format!(
+                    "leads linked partitions whose newest cut is {} minutes old, so a forced promotion would leave out \
+                     the later transactions. See `flotilla link status`",
+                    self.cut_age_ms / 60_000
+                ))
+            });
+        };
         let text = format!(
             "leads linked partitions that are {} minutes behind their source. Check that `flotilla link run` is running, \
              and that no transaction is hanging in the source cluster",
@@ -109,6 +122,12 @@ impl<'a> Linked<'a> {
             "Age of the oldest record that may not have been copied yet to a linked partition led by this broker, \
              including records behind an open transaction.",
             lag_ms.unwrap_or(0) as f64 / 1e3,
+        );
+        page.float(
+            "flotilla_link_cut_age_seconds",
+            "Age of the newest cut in the linked partitions led by this broker. A forced promotion leaves out later \
+             transactions. 0 if no copied transaction waits for a cut.",
+            self.cut_age_ms as f64 / 1e3,
         );
         page.gauge(
             "flotilla_link_missed_records",

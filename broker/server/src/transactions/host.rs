@@ -10,7 +10,7 @@ use broker_coordinators::transaction::{Join, Joined, Reply, Request, Transaction
 use broker_core::participant::MarkerCount;
 use broker_core::partition::PartitionState;
 use broker_core::record::now_ms;
-use broker_core::service::group::GroupError;
+use broker_core::service::group::{GroupError, GroupName};
 use broker_core::service::transaction::{TransactionError, TransactionalId};
 use broker_core::service::{Leadership, PartitionRead};
 use bytes::Bytes;
@@ -107,6 +107,13 @@ impl TransactionHost for Host<'_> {
 
     async fn propose(&self, group: GroupId, step: Bytes, timeout: Duration) -> BoxFuture<'static, Outcome> {
         Box::pin(self.0.handle().start_propose(group, step, timeout).await.outcome())
+    }
+
+    fn needs_transactional_mark(&self, coordinator: GroupId, group: &GroupName) -> bool {
+        let partition = self.0.registry().group_partition(coordinator);
+        self.0.metadata().level() >= FeatureLevel::CUTS
+            && partition
+                .is_none_or(|partition| partition.read_local(|store| store.lacks_transactional_mark(group)))
     }
 
     async fn markers_of_groups(&self, group: GroupId) -> Result<MarkerCount, GroupError> {

@@ -8,6 +8,7 @@ use broker_coordinators::coordinator::CoordinatorError;
 use broker_coordinators::transaction::{
     Join, TransactionHost, TransactionStore, markers, participant, requests,
 };
+use broker_core::link::SourceCut;
 use broker_core::service::group::{CommitOffsets, GroupError, GroupName};
 use broker_core::service::transaction::*;
 use broker_core::service::{Leadership, PartitionError, PartitionRead, ProducerIdentity};
@@ -144,6 +145,10 @@ impl Transactions for ClusterBackend {
             let participants = participants.into_iter().filter_map(named).collect();
             TransactionDescription { producer, state, timeout, begun_ms, participants }
         }))
+    }
+
+    async fn take_cut(&self) -> Result<SourceCut, String> {
+        self.source_cut().await
     }
 
     async fn abort_in_partition(

@@ -59,6 +59,9 @@ pub struct RestoreArgs {
     /// Continue past missing or damaged files, report each gap, and exit with 0.
     #[arg(long)]
     pub allow_gaps: bool,
+    /// Restore the transactions after the newest cut too, although some may lack a part of their records.
+    #[arg(long)]
+    pub allow_partial_transactions: bool,
     /// Restore topics that anonymous clients could not read, even if they can read them in the target cluster.
     #[arg(long, conflicts_with = "check")]
     pub allow_anonymous: bool,

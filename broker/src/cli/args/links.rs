@@ -74,6 +74,10 @@ pub enum LinkCommand {
         /// With --force, promote only the topics that are linked to the source cluster with this id.
         #[arg(long, value_name = "ID", requires = "force", conflicts_with = "from")]
         from_cluster: Option<String>,
+        /// With --force, keep the transactions after the newest cut too, although some may lack a part of their
+        /// records.
+        #[arg(long, requires = "force")]
+        allow_partial_transactions: bool,
     },
     /// Copy the records that were written after the promotion back to the source cluster, together with the group offsets.
     ///

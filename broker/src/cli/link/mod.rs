@@ -40,7 +40,9 @@ pub(super) async fn run(command: LinkCommand) -> Result<(), Failure> {
                 args.at.json,
             )
         }
-        LinkCommand::Promote { link: args, force: true, from_cluster, .. } => {
+        LinkCommand::Promote {
+            link: args, force: true, from_cluster, allow_partial_transactions, ..
+        } => {
             let source = match (from_cluster, &args.source.from) {
                 (Some(id), _) => ChosenSource::Id(id),
                 (None, Some(_)) => ChosenSource::At(
@@ -49,8 +51,13 @@ pub(super) async fn run(command: LinkCommand) -> Result<(), Failure> {
                 ),
                 (None, None) => ChosenSource::All,
             };
-            let promotion =
-                broker_link::force_promote(&destination(&args.at), &filter(&args.topics), source).await?;
+            let promotion = broker_link::force_promote(
+                &destination(&args.at),
+                &filter(&args.topics),
+                source,
+                allow_partial_transactions,
+            )
+            .await?;
             results::show_promotion(&promotion, args.at.json)
         }
         LinkCommand::Promote { link: args, accepted, .. } => {
@@ -139,6 +146,9 @@ impl From<Error> for Failure {
                 "no record was copied. Require authentication on all listeners of the cluster that receives the \
                  records, for example with `flotilla cluster superuser NAME` and `flotilla cluster access on`. Apache \
                  Kafka and earlier releases cannot confirm that. To copy anyway, add --allow-anonymous",
+            ),
+            Error::NoCut(_) => failure.hint(
+                "repeat the command when every partition has a leader, or add --allow-partial-transactions",
             ),
             Error::NotCreated { .. } => {
                 failure.hint("create the topic in the source cluster manually, or leave it out with --exclude-topics")

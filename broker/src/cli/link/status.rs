@@ -48,6 +48,13 @@ pub(super) async fn show(filter: &Filter, at: &Bootstrap) -> Result<(), Failure>
         if is_behind {
             writeln!(stdout(), "{}", broker_link::in_words(&broker_link::totals(&topics), time_left))?;
         }
+        if let Some(age_ms) = topics.iter().map(|topic| topic.cut_age_ms).max().filter(|age_ms| *age_ms > 0) {
+            let seconds = age_ms.div_ceil(1_000);
+            writeln!(
+                stdout(),
+                "The newest cut is {seconds} s old. A forced promotion leaves out later transactions."
+            )?;
+        }
         for topic in &topics {
             for (number, cause) in topic.stops() {
                 writeln!(stdout(), "{}/{number} has stopped: {cause}.", topic.name)?;
@@ -97,6 +104,7 @@ fn topic_json(topic: &TopicStatus) -> Value {
         topic.stops().map(|(number, cause)| json!({"partition": number, "cause": cause})).collect();
     json!({
         "topic": topic.name, "source": topic.source, "partitions": topic.partitions.len(), "records": records,
-        "lag": lag_records, "lag-ms": lag_ms, "missed": missed_records, "stopped": stopped,
+        "lag": lag_records, "lag-ms": lag_ms, "cut-age-ms": topic.cut_age_ms,
+        "missed": missed_records, "stopped": stopped,
     })
 }

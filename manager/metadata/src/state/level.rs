@@ -89,6 +89,8 @@ impl FeatureLevel {
     pub const SAFE_QUEUES: Self = Self(15);
     /// The record of the ACLs that a link has copied.
     pub const COPIED_ACLS: Self = Self::SAFE_QUEUES;
+    /// The cuts that keep transactions whole in backups and standbys.
+    pub const CUTS: Self = Self::SAFE_QUEUES;
 
     /// Adds the access control of a new cluster, which needs no superuser, and the record of `access off`.
     pub const CLOSED_START: Self = Self::SAFE_QUEUES;

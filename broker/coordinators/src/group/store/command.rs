@@ -94,6 +94,8 @@ pub enum Command {
     NoteShareUses(Vec<(GroupName, Option<LogTime>)>),
     /// Forgets so many of the first transaction markers, whose producers may be long gone.
     ForgetMarkers(MarkerCount),
+    /// Notes that a group commits offsets in transactions, so that cuts contain its offsets. Needs feature level 15.
+    MarkTransactional(GroupName),
 }
 
 /// The answer to a [`Command`].

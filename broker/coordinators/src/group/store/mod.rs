@@ -82,6 +82,9 @@ struct StoredGroup {
     /// The members, if the group uses the consumer protocol. Then `generation` has its epoch, and no members.
     #[serde(skip)]
     consumers: Option<Consumers>,
+    /// See [`Command::MarkTransactional`].
+    #[serde(skip)]
+    is_transactional: bool,
 }
 
 impl StoredGroup {
@@ -156,6 +159,10 @@ impl Store for GroupStore {
             }
             Command::ChangeMembers { group, epoch, members } => self.change_members(group, epoch, members),
             Command::EndTxn(marker) => self.end_txn(marker),
+            Command::MarkTransactional(group) => {
+                self.change(&group, |stored| stored.is_transactional = true);
+                Applied::Done
+            }
             Command::DeleteOffsets { group, topics } => {
                 self.supersede(
                     &group,

@@ -16,9 +16,18 @@ const WITH_CONSUMERS: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80C";
 /// The same for a store that has parts of a command, or uses of share groups.
 const WITH_PARTS_AND_USES: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80U";
 
+/// The same for a store with transactional groups. Their names follow, and then any of the other formats.
+const WITH_TRANSACTIONAL_GROUPS: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80G";
+
 impl GroupStore {
     /// Writes the whole state.
     pub(super) fn write(&self, mut out: impl io::Write) -> postcard::Result<()> {
+        let transactional: Vec<&GroupName> = self.transactional_groups().collect();
+        if !transactional.is_empty() {
+            out.write_all(WITH_TRANSACTIONAL_GROUPS).map_err(|_| postcard::Error::SerializeBufferFull)?;
+            postcard::to_io(&transactional, &mut out)?;
+        }
+
         let mut begin = |mark| out.write_all(mark).map_err(|_| postcard::Error::SerializeBufferFull);
         let consumers: BTreeMap<_, _> = self.consumer_groups().map(|(name, _, it)| (name, it)).collect();
 
@@ -44,6 +53,20 @@ impl GroupStore {
 
     /// Reads what [`write`](Self::write) has written.
     pub(super) fn read(bytes: &[u8]) -> postcard::Result<Self> {
+        let (transactional, rest) = match bytes.strip_prefix(WITH_TRANSACTIONAL_GROUPS) {
+            Some(content) => postcard::take_from_bytes::<Vec<GroupName>>(content)?,
+            None => (Vec::new(), bytes),
+        };
+
+        let mut store = Self::read_unmarked(rest)?;
+        for name in transactional {
+            store.groups.get_mut(&name).ok_or(postcard::Error::DeserializeBadEncoding)?.is_transactional =
+                true;
+        }
+        Ok(store)
+    }
+
+    fn read_unmarked(bytes: &[u8]) -> postcard::Result<Self> {
         if let Some(content) = bytes.strip_prefix(WITH_PARTS_AND_USES) {
             let ((partial, share_uses), rest) = postcard::take_from_bytes(content)?;
             return Ok(Self { partial, share_uses, ..Self::read_with_consumers(rest)? });

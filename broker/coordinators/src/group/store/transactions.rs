@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use broker_core::cut::CutOffset;
 use broker_core::participant::{Begin, CLOSED_MAX, MarkerCount};
 use broker_core::service::ActiveProducer;
 use broker_core::service::group::{GroupName, TopicOffsets};
@@ -40,6 +41,33 @@ impl GroupStore {
     /// The producers with an open transaction.
     pub fn producers(&self) -> Vec<ActiveProducer> {
         self.pending.iter().flat_map(PendingOffsets::producers).collect()
+    }
+
+    /// Whether a group exists and lacks [`Command::MarkTransactional`](super::Command::MarkTransactional).
+    pub fn lacks_transactional_mark(&self, group: &GroupName) -> bool {
+        self.groups.get(group).is_some_and(|stored| !stored.is_transactional)
+    }
+
+    pub(super) fn transactional_groups(&self) -> impl Iterator<Item = &GroupName> {
+        self.groups.iter().filter(|(_, stored)| stored.is_transactional).map(|(name, _)| name)
+    }
+
+    /// The committed offsets of the groups that commit in transactions.
+    pub fn transactional_offsets(&self) -> Vec<(TopicId, PartitionId, CutOffset)> {
+        let mut all = Vec::new();
+        for name in self.transactional_groups() {
+            for TopicOffsets { topic, partitions } in self.offsets(name) {
+                all.extend(partitions.into_iter().map(|(partition, committed)| {
+                    let group = name.as_str().to_owned();
+                    (
+                        topic.id,
+                        partition,
+                        CutOffset { group, offset: committed.offset, metadata: committed.metadata },
+                    )
+                }));
+            }
+        }
+        all
     }
 
     pub(super) fn has_pending(&self, group: &GroupName) -> bool {

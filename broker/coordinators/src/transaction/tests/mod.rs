@@ -3,6 +3,7 @@
 mod ending;
 mod formats;
 mod limits;
+mod pausing;
 mod protocol;
 mod steps;
 

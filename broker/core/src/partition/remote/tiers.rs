@@ -45,6 +45,16 @@ impl<'a> Tiers<'a> {
         self.0.end
     }
 
+    /// Whether a transaction of this cluster has written to the partition.
+    pub fn has_transactions(self) -> bool {
+        self.0.sections.transactions.is_some()
+    }
+
+    /// The offset after the records that a link or a restore has copied.
+    pub fn copied_end(self) -> Option<Offset> {
+        self.0.sections.link.map(|link| link.end)
+    }
+
     /// Whether the object has records that this log did not have in the epoch of the object. Either another history of the
     /// partition has uploaded the object, or a later leader.
     pub fn is_beyond_log(self, name: ObjectName) -> bool {

@@ -9,6 +9,7 @@ use raft_core::NodeId;
 use super::error::TransactionError;
 use super::names::{TransactionalId, TxnProducer};
 use super::overview::{ListedTransaction, TransactionDescription, TransactionFilter};
+use crate::link::SourceCut;
 use crate::service::group::{CommitOffsets, GroupError, GroupName};
 use crate::service::{PartitionError, ProducerIdentity};
 
@@ -80,6 +81,11 @@ pub trait Transactions: Send + Sync + 'static {
         &self,
         id: TransactionalId,
     ) -> Result<Option<TransactionDescription<(Arc<str>, i32)>>, TransactionError>;
+
+    /// Takes a [cut](crate::cut) of the cluster, which delays commits for a moment. The error says why that has failed.
+    async fn take_cut(&self) -> Result<SourceCut, String> {
+        Err("this broker takes no cuts".to_owned())
+    }
 
     /// Aborts a producer's open transaction in one partition that this broker leads, without its coordinator. That can tear
     /// a live transaction. Does nothing if the producer has none open there.

@@ -1,6 +1,6 @@
-//! Takes the step of a link, which travels in place of a record batch. Brokers that do not know it refuse those bytes.
+//! Takes the steps and commands of a link, which travel in place of a record batch. Other brokers refuse those bytes.
 
-use broker_core::link::CheckedCopy;
+use broker_core::link::{CheckedCopy, CutCommand};
 use broker_core::record::BatchError;
 use broker_core::service::{Pending, TopicKey};
 use bytes::Bytes;
@@ -39,4 +39,17 @@ pub(super) async fn start(
         Ok(pending) => Ok((pending, volume)),
         Err(error) => Err(Refused::new(error_code::of_partition(&error), &error)),
     }
+}
+
+/// Submits a command about the cuts of a copy.
+pub(super) fn start_cut_command(
+    context: &ServerContext,
+    topic: TopicKey<'_>,
+    partition: i32,
+    command: CutCommand,
+    deadline: Instant,
+) -> Result<Pending, Refused> {
+    let timeout = deadline.saturating_duration_since(Instant::now());
+    let started = context.backend.start_cut_command(topic, partition, command, timeout);
+    started.map_err(|error| Refused::new(error_code::of_partition(&error), &error))
 }

@@ -13,7 +13,7 @@ mod transaction;
 
 use std::time::Duration;
 
-use broker_core::link::CheckedCopy;
+use broker_core::link::{CheckedCopy, CutCommand};
 use broker_core::record::named::{Repeats, is_wrapped};
 use broker_core::record::{BatchError, CheckedBatch, Compression, Validated, now_ms};
 use broker_core::service::{Backend, PartitionError, Pending, TopicKey};
@@ -227,6 +227,14 @@ impl Producing<'_> {
             let topic = id.map_or(TopicKey::Name(topic), TopicKey::Id);
             let (pending, volume) =
                 Box::pin(copy::start(context, topic, partition, records, deadline)).await?;
+            return Ok(Appending { pending, append_time: None, volume, replaced: None });
+        }
+        if let Some(command) = CutCommand::decode(&records) {
+            // A promotion hides records.
+            self.authorize(Operation::Delete, topic)?;
+            let topic = id.map_or(TopicKey::Name(topic), TopicKey::Id);
+            let pending = copy::start_cut_command(context, topic, partition, command, deadline)?;
+            let volume = Volume { bytes: 0, records: 0 };
             return Ok(Appending { pending, append_time: None, volume, replaced: None });
         }
         if is_wrapped(&records) {
