@@ -375,6 +375,13 @@ groups:
         annotations:
           summary: "Linked partitions on {{ $labels.instance }} are {{ $value | humanizeDuration }} behind their source. Check that `flotilla link run` is running and reaches both clusters, and that no transaction hangs at the source."
 
+      - alert: FlotillaLinkCutOld
+        expr: flotilla_link_cut_age_seconds > 300 and flotilla_link_lag_seconds <= 300
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A forced promotion would leave out the transactions of the last {{ $value | humanizeDuration }} on {{ $labels.instance }}, because the link has stored no newer cut. `flotilla link status` reports the cause."
+
       - alert: FlotillaLagNotMonitored
         expr: flotilla_named_series_hidden == 1 and flotilla_healthy == 1
         for: 5m

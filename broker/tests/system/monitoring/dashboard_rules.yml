@@ -162,6 +162,9 @@ tests:
       - { series: 'flotilla_link_lag_seconds{instance="b"}', values: 0+60x40 }
       - { series: 'flotilla_link_stopped_partitions{instance="a"}', values: 0x40 }
       - { series: 'flotilla_link_stopped_partitions{instance="b"}', values: 1x40 }
+      - { series: 'flotilla_link_lag_seconds{instance="c"}', values: 2x40 }
+      - { series: 'flotilla_link_cut_age_seconds{instance="a"}', values: 0+60x40 }
+      - { series: 'flotilla_link_cut_age_seconds{instance="c"}', values: 0+60x40 }
       - { series: 'flotilla_link_problems{instance="a"}', values: 2x40 }
       - { series: 'flotilla_link_problems{instance="b"}', values: 0x40 }
       - { series: 'flotilla_link_missed_records{instance="a"}', values: 7x40 }
@@ -175,4 +178,5 @@ tests:
           - { labels: '{alertname="FlotillaBackupBehind", instance="b"}', value: 1 }
           - { labels: '{alertname="FlotillaBackupProblem", instance="a"}', value: 1 }
           - { labels: '{alertname="FlotillaLinkBehind", instance="a"}', value: 1 }
+          - { labels: '{alertname="FlotillaLinkCutOld", instance="c"}', value: 1 }
           - { labels: '{alertname="FlotillaLinkStopped", instance="b"}', value: 1 }
