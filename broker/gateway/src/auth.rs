@@ -78,7 +78,7 @@ impl Gateway {
     /// Whether the user may do this now. Leaves no trace, so it suits lists that show only what the user may see.
     pub fn may(&self, principal: &Principal, operation: Operation, resource: &Resource<&str>) -> bool {
         let Principal::Client(session) = principal else { return true };
-        self.backend.access().permits(session.user(), session.peer.ip(), operation, resource)
+        session.is_permitted(&self.backend.access(), operation, resource)
     }
 
     /// Whether HTTP and SQS clients must log in now.
@@ -244,13 +244,22 @@ impl Gateway {
             return Ok(Principal::Node);
         }
 
-        let session = Session::of_http(from).with_certificate(peer.owner, &access);
+        let mut session = Session::of_http(from).with_certificate(peer.owner, &access);
+        if let Some(Caller { user, from }) = Caller::claimed_in(headers) {
+            session = session.claiming(user.and_then(|user| UserName::new(&user).ok()), from);
+        }
+
         let value = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let login = PlainLogin::of_header(value);
+        // An unknown user may be meant for a proxy. To ignore only such users reveals which users exist, so that needs
+        // the right to list the users.
+        let is_for_proxy = |login: &PlainLogin| {
+            !access.has_password(login.user())
+                && session.is_permitted(&access, Operation::Describe, &Resource::Cluster)
+        };
         if self.requires_login() {
             self.check_encrypted()?;
-        } else if !login.as_ref().is_some_and(|login| access.has_password(login.user())) {
-            // A login is optional, and other credentials may be meant for a proxy.
+        } else if login.as_ref().is_none_or(is_for_proxy) {
             return Ok(Principal::Client(Arc::new(session)));
         }
         if session.user().is_some() {

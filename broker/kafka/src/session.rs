@@ -4,13 +4,13 @@
 //! request (KIP-511).
 
 use std::fmt;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use broker_core::service::BrokerAddress;
 use flotilla_ops::identity::{Identity, Subject};
-use manager_metadata::access::{Access, NoUser, UserName};
+use manager_metadata::access::{Access, NoUser, Operation, Resource, UserName};
 use manager_metadata::configs::Author;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -37,6 +37,9 @@ pub struct Session {
     is_encrypted: bool,
     pub(crate) sending: Sending,
     certified: Certified,
+    /// The user and the address for which the client claims to relay a request. The claim is unverified, so it only
+    /// restricts the client.
+    claimed: Option<(Option<UserName>, IpAddr)>,
     login: Mutex<SaslState>,
     user: OnceLock<UserName>,
     /// The mechanism of the SASL login.
@@ -84,6 +87,7 @@ impl Session {
             is_encrypted: false,
             sending: Sending::FromMemory,
             certified: Certified::Unknown,
+            claimed: None,
             login: Mutex::default(),
             user: OnceLock::new(),
             method: OnceLock::new(),
@@ -102,6 +106,20 @@ impl Session {
     /// An unauthenticated client of the HTTP port.
     pub fn of_http(peer: SocketAddr) -> Self {
         Self::new(peer, (Ipv4Addr::LOCALHOST, 0).into())
+    }
+
+    /// The same client, which claims to relay the request of this user from this address.
+    #[must_use]
+    pub fn claiming(self, user: Option<UserName>, from: IpAddr) -> Self {
+        Self { claimed: Some((user, from)), ..self }
+    }
+
+    /// Whether the ACLs permit this to the client, and to any client for which it [relays](Self::claiming).
+    pub fn is_permitted(&self, access: &Access, operation: Operation, resource: &Resource<&str>) -> bool {
+        let permits = |user, from| access.permits(user, from, operation, resource);
+
+        permits(self.user(), self.peer.ip())
+            && self.claimed.as_ref().is_none_or(|(user, from)| permits(user.as_ref(), *from))
     }
 
     /// The same client, whose connection keeps this slot until the session ends.
@@ -168,8 +186,10 @@ impl Session {
     /// Whether the client has no login, and is on another machine. A client on this machine connects from a loopback
     /// address, or from the very address that it connects to.
     pub fn is_remote_anonymous(&self) -> bool {
-        let from = self.peer.ip().to_canonical();
-        let is_local = from.is_loopback() || from == self.listener.ip().to_canonical();
+        let own = self.listener.ip().to_canonical();
+        let is_here = |from: IpAddr| from.to_canonical().is_loopback() || from.to_canonical() == own;
+        let is_local =
+            is_here(self.peer.ip()) && self.claimed.as_ref().is_none_or(|(_, from)| is_here(*from));
 
         !is_local && self.user().is_none() && !self.is_node()
     }

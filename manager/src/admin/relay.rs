@@ -11,12 +11,13 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::State;
 use axum::extract::rejection::BytesRejection;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use flotilla_ops::http::client::{self, HttpClient, SendError, Tls};
 use flotilla_ops::http::relay::Caller;
+use manager_metadata::auth::PlainLogin;
 use raft_net::{Certificates, HostPort};
 use tokio::time::{Instant, timeout_at};
 
@@ -55,15 +56,29 @@ impl Brokers {
         Self { addresses: addresses.into(), client, is_node, is_open, first: Arc::default() }
     }
 
-    /// `target` with the user whose ACLs the broker applies.
-    fn on_behalf_of(&self, principal: Principal, from: SocketAddr, target: &str) -> String {
+    /// The brokers and the target for a request, with the client whose ACLs the broker applies.
+    fn on_behalf_of(
+        self,
+        principal: Principal,
+        from: SocketAddr,
+        headers: &HeaderMap,
+        target: &str,
+    ) -> (Self, String) {
+        let from = from.ip();
         let user = match principal {
+            Principal::Admin => return (self, target.to_owned()),
             // Also without a user: this manager may not know yet that clients must log in.
-            Principal::Anyone if self.is_node => None,
-            Principal::User(user) if self.is_node => Some(user.as_str().to_owned()),
-            _ => return target.to_owned(),
+            Principal::Anyone => None,
+            Principal::User(user) => Some(user.as_str().to_owned()),
         };
-        Caller { user, from: from.ip() }.add_to(target)
+        if self.is_node {
+            return (self, Caller { user, from }.add_to(target));
+        }
+
+        // No one checks this password, because the user's name only adds that user's deny ACLs.
+        let login = headers.get(AUTHORIZATION).and_then(|value| PlainLogin::of_header(value.to_str().ok()?));
+        let user = login.map(|login| login.user().as_str().to_owned());
+        (Self { client: self.client.relaying(Caller { user, from }), ..self }, target.to_owned())
     }
 
     /// The response of the first broker that answers. A change goes to a second broker only if the first has not got it.
@@ -126,8 +141,10 @@ pub(super) async fn groups(
     State(brokers): State<Brokers>,
     Extension(principal): Extension<Principal>,
     Extension(from): Extension<SocketAddr>,
+    headers: HeaderMap,
 ) -> Response {
-    match brokers.send(&Method::GET, &brokers.on_behalf_of(principal, from, "/groups"), Bytes::new()).await {
+    let (brokers, target) = brokers.on_behalf_of(principal, from, &headers, "/groups");
+    match brokers.send(&Method::GET, &target, Bytes::new()).await {
         Ok(response) if response.status != StatusCode::OK => {
             (StatusCode::BAD_GATEWAY, response.body).into_response()
         }
@@ -142,6 +159,7 @@ pub(super) async fn data(
     Extension(from): Extension<SocketAddr>,
     method: Method,
     uri: Uri,
+    headers: HeaderMap,
     body: Result<Bytes, BytesRejection>,
 ) -> Response {
     let body = match body {
@@ -162,7 +180,7 @@ pub(super) async fn data(
             manager with --console-data\n";
         return (StatusCode::FORBIDDEN, why).into_response();
     }
-    let target = brokers.on_behalf_of(principal, from, target);
+    let (brokers, target) = brokers.on_behalf_of(principal, from, &headers, target);
     brokers.send(&method, &target, body).await.map(passed_on).into_response()
 }
 

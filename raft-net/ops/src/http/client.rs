@@ -18,6 +18,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
+use super::relay::{self, Caller};
 use super::server::CONNECTION_TIME;
 use crate::pool::{ConnectError, Connector, Pool, Stream};
 
@@ -76,6 +77,8 @@ pub struct HttpClient {
     max_body_bytes: usize,
     /// The `Authorization` header of requests without a token.
     authorization: Option<HeaderValue>,
+    /// The client whose requests this client relays.
+    caller: Option<Caller>,
 }
 
 impl HttpClient {
@@ -87,7 +90,13 @@ impl HttpClient {
             async move { connect(&server, &tls).await.map_err(ConnectError::from) }
         };
 
-        Self { pool: Connector::new(connect).into_pool(), is_encrypted, max_body_bytes, authorization: None }
+        Self {
+            pool: Connector::new(connect).into_pool(),
+            is_encrypted,
+            max_body_bytes,
+            authorization: None,
+            caller: None,
+        }
     }
 
     /// The same client, which logs in with RFC 7617's `credentials` unless it has a token. It sends them only over TLS.
@@ -96,6 +105,12 @@ impl HttpClient {
         let mut authorization = HeaderValue::try_from(format!("Basic {credentials}")).ok();
         authorization.iter_mut().for_each(|header| header.set_sensitive(true));
         Self { authorization: authorization.filter(|_| self.is_encrypted), ..self }
+    }
+
+    /// The same client, which names `caller` in a header of each request: see [`relay`].
+    #[must_use]
+    pub fn relaying(self, caller: Caller) -> Self {
+        Self { caller: Some(caller), ..self }
     }
 
     /// Sends a request, with a bearer token if there is one. `target` is the path and the query.
@@ -131,6 +146,9 @@ impl HttpClient {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         } else if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
+        }
+        if let Some(caller) = &self.caller {
+            request = request.header(relay::HEADER, caller.encode());
         }
         let request =
             request.header(CONTENT_LENGTH, body.len()).body(Full::new(body)).map_err(io::Error::other)?;
