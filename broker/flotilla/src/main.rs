@@ -210,6 +210,9 @@ fn run() -> Result<ExitCode, String> {
             for text in plan.access_notes() {
                 note!("{text}");
             }
+            if let Some(text) = plan.denials_note() {
+                note!("{text}");
+            }
             let shown = if json { layers.to_json(&plan.listeners) } else { layers.to_toml(&plan.listeners) };
             output::print(shown).map_err(|why| why.to_string())?;
             ExitCode::SUCCESS

@@ -131,10 +131,13 @@ impl Plan {
 
     /// The directories of the nodes whose data other accounts can read now.
     pub(crate) fn open_directories(&self) -> impl Iterator<Item = &PathBuf> {
-        let broker = self.broker.iter().map(|(args, _)| &args.data);
-        let dirs = broker.chain(self.manager.iter().map(|config| &config.dir));
+        self.directories()
+            .filter(|dir| private::is_open(&self.data) && !private::exposing_data(dir).is_empty())
+    }
 
-        dirs.filter(|dir| private::is_open(&self.data) && !private::exposing_data(dir).is_empty())
+    fn directories(&self) -> impl Iterator<Item = &PathBuf> {
+        let broker = self.broker.iter().map(|(args, _)| &args.data);
+        broker.chain(self.manager.iter().map(|config| &config.dir))
     }
 
     fn plan_broker(
@@ -225,7 +228,8 @@ impl Plan {
             token_file: settings.token_file.clone(),
             broker_http,
             console_data: settings.console_data,
-            requires_login: settings.trust.certs.is_some()
+            // Without TLS, only the admin token gets in, so a console on loopback stays usable.
+            requires_login: (settings.trust.certs.is_some() || is_on_network(http))
                 && (self.exposure.requires_login || settings.broker.requires_login()),
             max_feature_level: settings.broker.max_feature_level,
             allowed_hosts: self.allowed_hosts.clone(),
@@ -241,6 +245,24 @@ impl Plan {
              off the node.",
             self.misplaced_key.as_ref()?.display()
         ))
+    }
+
+    /// What `config check` says about the deny ACLs of an open cluster. Each node stores all ACLs.
+    pub(crate) fn denials_note(&self) -> Option<String> {
+        let dir = self.directories().filter(|dir| data_dir::holds_node(dir)).last()?;
+
+        match broker::cli::stored_denials(dir) {
+            Ok(denials) => Some(format!(
+                "Note: these deny ACLs apply although access control is off. To lift one, run \
+                 `flotilla acl remove`.\n{}",
+                denials?.to_string().trim_end()
+            )),
+            Err(why) => Some(format!(
+                "Warning: cannot read the ACLs in {}: {why}. Deny ACLs apply even while access control is off, so \
+                 check them with `flotilla acl list`.",
+                dir.display()
+            )),
+        }
     }
 
     /// What `config check` says about access control, which no single setting shows.

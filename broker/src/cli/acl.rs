@@ -2,17 +2,20 @@
 
 use std::collections::BTreeSet;
 use std::io::Write;
+use std::path::Path;
 
 use broker_kafka::acl::operation_name;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
 use manager_metadata::access::{AclBinding, Effect, Operation, Pattern, Resource, Who};
+use raft_core::GroupId;
+use raft_wal::{InspectError, RealFs};
 use serde::Serialize;
 use serde_json::json;
 
 use super::args::{AccountArgs, AclCommand, RightArgs};
 use super::failure::Failure;
-use super::{accounts, acl_names, principal};
+use super::{accounts, acl_names, dump, principal};
 
 /// Runs one of the commands of `flotilla acl`.
 pub(super) fn run(command: AclCommand, out: &mut impl Write) -> Result<(), Failure> {
@@ -22,6 +25,23 @@ pub(super) fn run(command: AclCommand, out: &mut impl Write) -> Result<(), Failu
         AclCommand::Deny { rights, at } => add(&rights, Effect::Deny, &at, out),
         AclCommand::Remove { rights, at } => remove(&rights, &at, out),
     }
+}
+
+/// The deny ACLs in the data directory of a node, if its cluster is open and has any. The node may be running.
+///
+/// # Errors
+/// If the directory has the managers' log, and that log is unreadable.
+pub fn stored_denials(data_dir: &Path) -> Result<Option<Table>, Failure> {
+    let fs = RealFs::new();
+    let log = raft_wal::dump(&fs, data_dir, GroupId::ROOT);
+    if matches!(log, Err(InspectError::NoIdentity { .. } | InspectError::UnknownGroup { .. })) {
+        return Ok(None);
+    }
+
+    let metadata = dump::replay(&fs, data_dir)?;
+    let access = metadata.access();
+    let denials: Vec<_> = access.rules().filter(|acl| acl.effect == Effect::Deny).cloned().collect();
+    Ok((!access.is_on() && !denials.is_empty()).then(|| table(&denials)))
 }
 
 /// The resources as they were typed.

@@ -78,7 +78,7 @@ fn unreadable(error: InspectError) -> Failure {
 }
 
 /// Replays the managers' log in this directory, including entries at its end that may not be committed.
-fn replay(fs: &RealFs, data_dir: &Path) -> Result<Metadata, Failure> {
+pub(super) fn replay(fs: &RealFs, data_dir: &Path) -> Result<Metadata, Failure> {
     let hint = "use the directory that was given to `flotilla serve --data`. For `flotilla dev --data DIR`, use a broker's \
         subdirectory, such as DIR/broker-1";
     let open = || {

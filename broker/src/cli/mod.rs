@@ -59,6 +59,7 @@ use clap::{CommandFactory, Parser};
 use flotilla_ops::flags::data_dir::{self, BROKER};
 use flotilla_ops::task::ServerRuntime;
 
+pub use acl::stored_denials;
 pub(crate) use args::setting;
 pub use args::{
     AccountArgs, AclCommand, BackupCommand, BackupLocation, BenchArgs, Bootstrap, BrokerCli, BrokerOptions,

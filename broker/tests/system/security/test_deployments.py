@@ -311,6 +311,10 @@ def test_an_existing_open_cluster_keeps_serving_and_says_that_it_is_open(stage):
     assert says_open() == (False, False)
 
 
+def basic(user, password=PASSWORD):
+    return {"Authorization": f"Basic {base64.b64encode(f'{user}:{password}'.encode()).decode()}"}
+
+
 def test_a_deny_acl_applies_on_every_port_while_access_control_is_off(stage):
     site = Site(stage)
     existing_cluster(site)
@@ -335,9 +339,77 @@ def test_a_deny_acl_applies_on_every_port_while_access_control_is_off(stage):
     assert site.run("topic", "create", "unborn", check=False).returncode
 
     assert site.run("produce", "public", "text", *site.login("ann"), check=False).returncode
-    as_ann = {"Authorization": f"Basic {base64.b64encode(f'ann:{PASSWORD}'.encode()).decode()}"}
+    as_ann = basic("ann")
     assert broker.request("POST", "/topics/public/messages", "text", as_ann)[0] == 403
     assert console.request("POST", "/v1/data/topics/public/messages", "text", as_ann)[0] == 403
 
     site.administer("acl", "remove", "*", "all", "--topic", "secret")
     assert writes("secret") == [True] * 4
+
+    def wrong_logins():
+        return [broker.request("GET", "/topics/public", headers=basic(user, "wrong"))[0] for user in ("ann", "proxy")]
+
+    # Only a client that may list the users can tell an unknown user from a wrong password.
+    assert wrong_logins() == [401, 200]
+    site.administer("acl", "deny", "*", "describe", "--cluster")
+    until("the broker has the ACL", lambda: broker.request("GET", "/users")[0] == 403, WITHIN)
+    assert wrong_logins() == [401, 401]
+
+
+def test_a_console_without_tls_is_no_way_around_a_deny_acl_or_a_required_login(stage):
+    site = Site(stage)
+    required = ["--listener=apps.address=9093", "--listener=apps.login=required"]
+    site.launch("serve", "--host", site.host, "--insecure-listen", *required)
+    site.wait_ready()
+    broker, console = (Stranger(site.host, port, has_tls=False) for port in (8001, 8101))
+    with console.connect() as connection:
+        address = connection.getsockname()[0]
+
+    def on_node(*words):
+        return run([*site.machines[1].enter, binary("flotilla"), *words], WITHIN, check=True)
+
+    def writes(topic, headers=None):
+        target = f"/topics/{topic}/messages"
+        ways = (broker, target), (console, f"/v1/data{target}")
+        return [port.request("POST", path, "text", headers)[0] < 300 for port, path in ways]
+
+    on_node("user", "create", "ann", "--new-password-file", site.password)
+    on_node("acl", "deny", "ann", "write", "--topic", "public")
+    on_node("acl", "deny", "*", "write", "--topic", "secret", "--from", address)
+    for topic in ("secret", "public"):
+        on_node("produce", topic, "text")
+
+    assert writes("public") == [True, True]
+    assert writes("public", basic("ann")) == [False, False]
+    assert writes("secret") == [False, False]
+    assert writes("secret", {"Flotilla-On-Behalf-Of": "@127.0.0.1"}) == [False, False]
+    assert console.request("PUT", "/v1/data/users/guest", {"password": PASSWORD})[0] == 403
+
+
+def test_a_console_without_tls_needs_the_token_if_all_listeners_on_the_network_require_a_login(stage):
+    site = Site(stage)
+    required = [f"--listener=apps.address={site.host}:9093", "--listener=apps.login=required"]
+    manager = [f"--manager-http={site.host}:8101", f"--token-file={site.token}"]
+    site.launch("serve", "--insecure-listen", *manager, *required)
+    site.wait_ready()
+
+    console = Stranger(site.host, 8101, has_tls=False)
+    answered = {name for name, is_answered in console.routes(MANAGER).items() if is_answered}
+    assert answered == PUBLIC_OF_MANAGER
+    assert console.request("GET", "/v1/status", headers={"Authorization": f"Bearer {site.token.read_text()}"})[0] == 200
+
+
+def test_config_check_lists_the_deny_acls_of_an_open_cluster(start_node):
+    node = start_node()
+
+    def listed():
+        notes = node.run("config", "check", "--data", node.data).stderr
+        return [line.split() for line in notes.splitlines() if "secret" in line or "cannot read" in line]
+
+    node.run("acl", "allow", "bob", "read", "--topic", "secret")
+    assert listed() == []
+
+    node.run("acl", "deny", "ann", "read", "--topic", "secret")
+    assert listed() == [["ann", "deny", "read", "topic", "secret", "*"]]
+    node.stop()
+    assert listed() == [["ann", "deny", "read", "topic", "secret", "*"]]
