@@ -67,7 +67,7 @@ pub(crate) enum Command {
         seed: u64,
         /// The known bug that the seed finds, such as m01
         #[arg(long, value_parser = mutant_named)]
-        mutant: Option<u8>,
+        mutant: Option<u16>,
         /// The file to write the script to
         #[arg(long)]
         out: PathBuf,
@@ -105,7 +105,7 @@ pub(crate) enum Command {
         list: bool,
         /// Searches only for these bugs, such as m01,m09
         #[arg(long, value_delimiter = ',', value_parser = any_mutant_named)]
-        ids: Vec<u8>,
+        ids: Vec<u16>,
         /// How many times to search for each bug, each time starting from a different seed
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1_000))]
         restarts: u64,
@@ -148,7 +148,7 @@ pub(crate) struct TierArgs {
     pub(crate) workload: Option<Workload>,
     /// Adds a known bug from `sim mutants --list`, by number or by name: m170 or silent-broker-taken-for-idle
     #[arg(long, value_parser = any_mutant_named)]
-    pub(crate) mutant: Option<u8>,
+    pub(crate) mutant: Option<u16>,
     /// Prints JSON instead of text, one object per line
     #[arg(long)]
     pub(crate) json: bool,
@@ -225,7 +225,7 @@ impl TierArgs {
 }
 
 /// The error for a mutant that only another tier has.
-fn wrong_tier(number: u8, tier: &str) -> Failure {
+fn wrong_tier(number: u16, tier: &str) -> Failure {
     let right_tier = match (Mutant::numbered(number), bucket::Mutant::numbered(number)) {
         (Some(_), _) => "full",
         (_, Some(_)) => "bucket",

@@ -210,6 +210,10 @@ invariants! {
     X63 = "an operator can end the lock of a running job",
     /// A redrive moves the id to its copy, and sends no job whose id has moved to a later job.
     X65 = "an id has at most one unfinished job",
+    /// A cluster is new until a broker registers, or an operator decides on its access control.
+    X85 = "a starting node closes a new cluster, and no other cluster",
+    /// A link removes only these ACLs when its source revokes them.
+    X86 = "a copied ACL is recorded with its source until the ACL is removed",
 }
 
 impl fmt::Display for Invariant {

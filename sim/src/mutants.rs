@@ -23,7 +23,7 @@ macro_rules! mutants {
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
             /// The bug with this number, if this tier has it.
-            pub fn numbered(number: u8) -> Option<Self> {
+            pub fn numbered(number: u16) -> Option<Self> {
                 match number {
                     $($number => Some(Self::$variant),)+
                     _ => None,

@@ -74,6 +74,12 @@ fn mistakes_of_applications_are_found() {
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
+fn mistakes_with_closed_clusters_and_copied_acls_are_found() {
+    assert_found(0, &[("m335", 0, "X85"), ("m336", 0, "X86")]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
 fn mistakes_of_the_cleaner_are_found() {
     assert_found(0, &[("m111", 1, "X10"), ("m116", 1, "X11"), ("m118", 1, "R5")]);
 }

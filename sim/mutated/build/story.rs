@@ -25,7 +25,7 @@ use std::fmt;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Mutant {
     /// The number, as in `m13` on command lines.
-    pub(crate) number: u8,
+    pub(crate) number: u16,
     /// A short name.
     pub(crate) name: String,
     /// What goes wrong.
@@ -60,7 +60,7 @@ pub(crate) enum StoryError {
     Missing(&'static str),
     /// This line of the header has an unknown key, an empty value, or no colon.
     Header(String),
-    /// The number is not between 1 and 255.
+    /// The number is not between 1 and 65535.
     Number(String),
     /// `membership` is neither `yes` nor `no`.
     Membership(String),
@@ -73,7 +73,7 @@ pub(crate) enum StoryError {
     /// The file replaces no code.
     Nowhere,
     /// Two files have this number.
-    Repeated(u8),
+    Repeated(u16),
 }
 
 impl fmt::Display for StoryError {
@@ -83,7 +83,7 @@ impl fmt::Display for StoryError {
             Self::Header(line) => {
                 write!(f, "invalid header line `{line}`: use number, name, story, origin, law and membership")
             }
-            Self::Number(text) => write!(f, "invalid number `{text}`: use 1 to 255"),
+            Self::Number(text) => write!(f, "invalid number `{text}`: use 1 to 65535"),
             Self::Membership(text) => write!(f, "invalid membership `{text}`: use yes or no"),
             Self::At(line) => write!(f, "invalid line `{line}`: use `at FILE` or `at FILE in FUNCTION`"),
             Self::Unfinished(marker) => write!(f, "the line `{marker}` is missing"),

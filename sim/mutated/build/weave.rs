@@ -13,7 +13,7 @@ use crate::story::{Mutant, Place};
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct WeaveError {
     /// The number of the bug.
-    pub(crate) number: u8,
+    pub(crate) number: u16,
     /// The file, below `raft-core/src`.
     pub(crate) file: String,
     /// The reason.
@@ -30,7 +30,7 @@ pub(crate) enum Problem {
     /// The file has this code so many times, instead of once.
     Code(String, usize),
     /// The code overlaps with that of this other bug.
-    Overlap(String, u8),
+    Overlap(String, u16),
 }
 
 impl fmt::Display for WeaveError {
@@ -88,7 +88,7 @@ pub(crate) fn strays<'a>(files: &'a [String], all: &'a [Mutant]) -> impl Iterato
 }
 
 struct Edit<'a> {
-    number: u8,
+    number: u16,
     range: Range<usize>,
     bad: &'a str,
 }

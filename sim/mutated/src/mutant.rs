@@ -5,14 +5,14 @@
 use core::cell::Cell;
 
 std::thread_local! {
-    static CURRENT: Cell<Option<u8>> = const { Cell::new(None) };
+    static CURRENT: Cell<Option<u16>> = const { Cell::new(None) };
 }
 
 /// Describes a bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MutantInfo {
     /// The number, as in `m13` on command lines.
-    pub number: u8,
+    pub number: u16,
     /// A short name.
     pub name: &'static str,
     /// What goes wrong.
@@ -29,12 +29,12 @@ pub struct MutantInfo {
 pub const ALL: &[MutantInfo] = include!(concat!(env!("OUT_DIR"), "/all.rs"));
 
 /// Switches this bug on and all others off, in this thread. `None` switches all off.
-pub fn set(number: Option<u8>) {
+pub fn set(number: Option<u16>) {
     CURRENT.set(number);
 }
 
 /// Whether this bug is switched on in this thread.
 #[inline]
-pub fn is(number: u8) -> bool {
+pub fn is(number: u16) -> bool {
     CURRENT.get() == Some(number)
 }

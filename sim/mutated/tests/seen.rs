@@ -14,7 +14,7 @@ mod mutated;
 const STEPS: usize = 3_000;
 
 /// A number for each line of a history, up to its end or to a panic. Returns `false` after a panic.
-fn history(seed: u64, bug: Option<u8>) -> (Vec<u64>, bool) {
+fn history(seed: u64, bug: Option<u16>) -> (Vec<u64>, bool) {
     let mut lines = Vec::new();
     mutant::set(bug);
     let played = catch_unwind(AssertUnwindSafe(|| {
@@ -33,7 +33,7 @@ fn number(line: &str) -> u64 {
 }
 
 /// Removes the bugs that change the history of one of these seeds.
-fn remove_noticed(seeds: impl Iterator<Item = u64>, left: &Mutex<BTreeSet<u8>>) {
+fn remove_noticed(seeds: impl Iterator<Item = u64>, left: &Mutex<BTreeSet<u16>>) {
     let left = || left.lock().unwrap();
     for seed in seeds.take_while(|_| !left().is_empty()) {
         let truth = history(seed, None);

@@ -16,7 +16,7 @@ use weave::{Problem, strays, weave};
 
 const HEADER: &str = "number: 7\nname: n\nstory: s\norigin: o\nlaw: R1\nmembership: no\n";
 
-fn mutant(number: u8, places: &[(&str, &str, &str)]) -> Mutant {
+fn mutant(number: u16, places: &[(&str, &str, &str)]) -> Mutant {
     let mut text = HEADER.replace('7', &number.to_string());
     for (at, good, bad) in places {
         text.push_str(&format!("\nat {at}\n<<<<\n{good}\n====\n{bad}\n>>>>\n"));
@@ -115,7 +115,7 @@ fn an_incomplete_file_is_refused_with_a_reason() {
     assert_eq!(parse(HEADER), Err(StoryError::Nowhere));
     assert_eq!(parse(&HEADER.replace("law: R1\n", "")), Err(StoryError::Missing("law")));
     assert_eq!(parse(&HEADER.replace("law: R1", "law:")), Err(StoryError::Header("law:".into())));
-    assert_eq!(parse(&HEADER.replace('7', "300")), Err(StoryError::Number("300".into())));
+    assert_eq!(parse(&HEADER.replace('7', "70000")), Err(StoryError::Number("70000".into())));
     let perhaps = HEADER.replace("no\n", "perhaps\n");
     assert_eq!(parse(&perhaps), Err(StoryError::Membership("perhaps".into())));
     let at = |rest: &str| parse(&format!("{HEADER}\n{rest}"));

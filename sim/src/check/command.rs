@@ -64,7 +64,7 @@ pub struct CheckArgs {
     singly: Option<bool>,
     /// Adds a known bug to the core: any bug from `sim mutants --list`
     #[arg(long, value_name = "M01", value_parser = crate::core::mutant_named)]
-    mutant: Option<u8>,
+    mutant: Option<u16>,
     /// Keeps responses in flight even if they can no longer change anything
     #[arg(long)]
     keep_stale: bool,

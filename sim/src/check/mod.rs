@@ -30,7 +30,7 @@ pub fn search_with_twins(scope: &Scope) -> Found {
 }
 
 /// Like [`search`], over the copy of the core with known bugs. `None` switches no bug on.
-pub fn search_mutant(mutant: Option<u8>, scope: &Scope) -> Found {
+pub fn search_mutant(mutant: Option<u16>, scope: &Scope) -> Found {
     raft_core_mutated::mutant::set(mutant);
     let found = crate::mutated::model::run(scope, false);
     raft_core_mutated::mutant::set(None);

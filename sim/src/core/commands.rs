@@ -28,7 +28,7 @@ fn ending(outcome: &Outcome) -> Ending {
 }
 
 /// Runs one seed, with a known bug if `mutant` names one.
-pub fn run(seed: u64, mutant: Option<u8>, is_traced: bool, form: Form, say: Say<'_>) -> Ending {
+pub fn run(seed: u64, mutant: Option<u16>, is_traced: bool, form: Form, say: Say<'_>) -> Ending {
     let recorder = if is_traced { Recorder::on() } else { Recorder::off() };
     let outcome = ScriptFile { setup: Setup::draw(seed), mutant }.run(recorder);
     trace(&outcome, say);
@@ -48,7 +48,7 @@ fn trace(outcome: &Outcome, say: Say<'_>) {
 /// If the file cannot be written. The command tries that before it runs anything.
 pub fn shrink(
     seed: u64,
-    mutant: Option<u8>,
+    mutant: Option<u16>,
     out: &Path,
     max_runs: u64,
     say: Say<'_>,
@@ -77,7 +77,7 @@ pub fn shrink(
 }
 
 /// The option that switches a mutant on, with a space before it.
-fn words_of(mutant: Option<u8>) -> String {
+fn words_of(mutant: Option<u16>) -> String {
     mutant.map_or(String::new(), |number| format!(" --mutant m{number:02}"))
 }
 
@@ -207,7 +207,7 @@ pub struct Swarm {
     /// The seeds to run.
     pub seeds: Range<u64>,
     /// The known bug to switch on.
-    pub mutant: Option<u8>,
+    pub mutant: Option<u16>,
     /// Continues after a violation, and prints a line for each.
     pub goes_on: bool,
     /// Fails if no seed reached some mark.
@@ -350,7 +350,7 @@ fn sum_json(seen: &Seen, seconds: f64) -> String {
 #[derive(Clone, Debug)]
 pub struct Hunt {
     /// The numbers of the mutants; all mutants if empty.
-    pub ids: Vec<u8>,
+    pub ids: Vec<u16>,
     /// How often to look for each mutant.
     pub restarts: u64,
     /// The maximum number of seeds each time. The default is 2,000, and 20,000 for mutants of membership changes.
@@ -384,7 +384,7 @@ pub fn mutants(hunt: &Hunt, say: Say<'_>) -> Result<Ending, Failure> {
     if hunt.writes {
         check_writable(&hunt.table)?;
     }
-    let is_fast = |number: u8| table.median(number).is_some_and(|median| median < 100);
+    let is_fast = |number: u16| table.median(number).is_some_and(|median| median < 100);
     let wanted: Vec<_> = super::all_mutants()
         .filter(|info| hunt.ids.is_empty() || hunt.ids.contains(&info.number))
         .filter(|info| !hunt.is_quick || is_fast(info.number))

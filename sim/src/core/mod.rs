@@ -40,7 +40,7 @@ pub fn run(setup: &Setup, recorder: Recorder) -> Outcome {
 }
 
 /// Runs a world over the copy of the core with known bugs. `None` switches no bug on.
-pub fn run_mutant(mutant: Option<u8>, setup: &Setup, recorder: Recorder) -> Outcome {
+pub fn run_mutant(mutant: Option<u16>, setup: &Setup, recorder: Recorder) -> Outcome {
     raft_core_mutated::mutant::set(mutant);
     let outcome = crate::mutated::world::run(setup, recorder);
     raft_core_mutated::mutant::set(None);

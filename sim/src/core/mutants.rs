@@ -34,7 +34,7 @@ pub fn all_mutants() -> impl Iterator<Item = &'static MutantInfo> {
     mutant::ALL.iter().chain(full).chain(bucket)
 }
 
-fn is_of_core(number: u8) -> bool {
+fn is_of_core(number: u16) -> bool {
     mutant::ALL.iter().any(|info| info.number == number)
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn hyphenated(name: &str) -> String {
 ///
 /// # Errors
 /// If the core has no such mutant. Its runs would look correct.
-pub fn mutant_named(name: &str) -> Result<u8, NoMutant> {
+pub fn mutant_named(name: &str) -> Result<u16, NoMutant> {
     let number = any_mutant_named(name)?;
     if is_of_core(number) { Ok(number) } else { Err(NoMutant(format!("{name} of the core"))) }
 }
@@ -56,9 +56,9 @@ pub fn mutant_named(name: &str) -> Result<u8, NoMutant> {
 ///
 /// # Errors
 /// If the mutant does not exist.
-pub fn any_mutant_named(name: &str) -> Result<u8, NoMutant> {
+pub fn any_mutant_named(name: &str) -> Result<u16, NoMutant> {
     let digits = name.strip_prefix('m').filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
-    let number: Option<u8> = digits.and_then(|digits| digits.parse().ok());
+    let number: Option<u16> = digits.and_then(|digits| digits.parse().ok());
     let words = hyphenated(name);
 
     let found = all_mutants().find(|info| Some(info.number) == number || hyphenated(info.name) == words);
@@ -78,7 +78,7 @@ pub struct Effort {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
     /// The number of the mutant.
-    pub number: u8,
+    pub number: u16,
     /// How many seeds each search took, in ascending order; `None` if it did not find the mutant.
     pub seeds: Vec<Option<u64>>,
     /// The invariants that broke, and how often.
@@ -108,7 +108,7 @@ pub(crate) fn base(restart: u64) -> u64 {
 }
 
 /// The invariant that a seed breaks in the tier of mutant `of`, with that mutant or without it.
-fn broken_invariant(mutant: Option<u8>, of: u8, seed: u64) -> Option<Invariant> {
+fn broken_invariant(mutant: Option<u16>, of: u16, seed: u64) -> Option<Invariant> {
     if bucket::Mutant::numbered(of).is_some() {
         return Some(bucket::run(seed, mutant.and_then(bucket::Mutant::numbered), None).violation?.invariant);
     }
@@ -121,7 +121,7 @@ fn broken_invariant(mutant: Option<u8>, of: u8, seed: u64) -> Option<Invariant> 
 }
 
 /// Looks for one mutant.
-pub fn hunt(number: u8, effort: &Effort) -> Verdict {
+pub fn hunt(number: u16, effort: &Effort) -> Verdict {
     let mut seeds = Vec::new();
     let mut invariants = BTreeMap::new();
     // These seeds have the same applications without the mutant, too.
@@ -145,7 +145,7 @@ pub fn hunt(number: u8, effort: &Effort) -> Verdict {
 
 /// The table of medians as a file, with one mutant on each line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Table(BTreeMap<u8, Row>);
+pub struct Table(BTreeMap<u16, Row>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Row {
@@ -189,7 +189,7 @@ impl Table {
     }
 
     /// The median of a mutant in the table.
-    pub fn median(&self, number: u8) -> Option<u64> {
+    pub fn median(&self, number: u16) -> Option<u64> {
         self.0.get(&number)?.median
     }
 
@@ -234,7 +234,7 @@ mod tests {
             assert_eq!(any_mutant_named(&format!("m{:02}", info.number)), Ok(info.number));
         }
         assert_eq!((mutant_named("m06"), mutant_named("m81").is_err()), (Ok(6), true));
-        for name in ["m99", "m0", "m300", "06", "m+6", "m", ""] {
+        for name in ["m99", "m0", "m70000", "06", "m+6", "m", ""] {
             assert_eq!(any_mutant_named(name), Err(NoMutant(name.to_string())));
         }
     }

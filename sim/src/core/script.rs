@@ -30,7 +30,7 @@ pub struct ScriptFile {
     /// The run itself.
     pub setup: Setup,
     /// The known bug to switch on.
-    pub mutant: Option<u8>,
+    pub mutant: Option<u16>,
 }
 
 /// The reason why a text is not a script.

@@ -19,7 +19,7 @@ pub struct Shrinker {
 
 impl Shrinker {
     /// Starts with a run of this setup. Returns `None` if it breaks no invariant.
-    pub fn new(setup: &Setup, mutant: Option<u8>, max_runs: u64) -> Option<Self> {
+    pub fn new(setup: &Setup, mutant: Option<u16>, max_runs: u64) -> Option<Self> {
         let first = ScriptFile { setup: setup.clone(), mutant };
         let outcome = first.run(Recorder::off());
         let invariant = outcome.violation.as_ref()?.invariant;

@@ -15,6 +15,7 @@ use raft_core::{DiskId, NodeId, ReplicaId};
 use raft_net::HostPort;
 use uuid::Uuid;
 
+use super::access::{self, Acls, Gate};
 use super::cluster_configs::ClusterDefault;
 use super::reassignments::Reassignments;
 use super::share_starts::{ShareStarts, Topics};
@@ -55,6 +56,12 @@ pub(super) struct Admins {
     reassignments: Reassignments,
     share_starts: ShareStarts,
     cluster_default: ClusterDefault,
+    gate: Gate,
+    acls: Acls,
+    /// Whether the managers raise the feature level before the first broker registers. The first command decides.
+    starts_upgraded: Option<bool>,
+    /// The invariant of the last check, if that is not X6.
+    checked: Option<Invariant>,
     topics: BTreeMap<TopicName, Topic>,
     /// The first producer id that no broker has.
     next_producer: i64,
@@ -82,21 +89,39 @@ impl Admins {
         Self { mutant, ..Self::default() }
     }
 
+    /// The next step to the newest feature level, if one is left.
+    fn upgrade(&self) -> Option<Command> {
+        let manager = NodeId::new(101);
+        let knows = FeatureLevel::NEWEST;
+
+        if !self.has_manager {
+            return Some(Command::RegisterManager { manager, knows });
+        }
+        (!self.is_upgraded).then(|| Command::RaiseLevel { to: knows, managers: vec![manager] })
+    }
+
     fn draw(&self, number: u64, rng: &mut Rng) -> Command {
         let broker = rng.between(1, 3);
+        if self.starts_upgraded == Some(true) && self.brokers.is_empty() {
+            if let Some(command) = self.upgrade() {
+                return command;
+            } else if rng.below(2) == 0 {
+                return Command::ChangeAccess(Gate::draw(rng));
+            }
+        }
         if self.brokers.len() < 3 {
             return introduce(broker);
         }
-        let (manager, knows) = (NodeId::new(101), FeatureLevel::NEWEST);
         // Other commands come before and after the upgrade, so snapshots have both formats.
         if rng.below(3) == 0 {
-            if !self.has_manager {
-                return Command::RegisterManager { manager, knows };
-            } else if !self.is_upgraded {
-                return Command::RaiseLevel { to: knows, managers: vec![manager] };
+            if let Some(command) = self.upgrade() {
+                return command;
             } else if let Some(change) = self.reassignments.draw(rng) {
                 return Command::Assign(change);
             }
+        }
+        if self.is_upgraded && rng.below(8) == 0 {
+            return Command::ChangeAccess(if rng.below(3) == 0 { Gate::draw(rng) } else { Acls::draw(rng) });
         }
         let names = ["orders", "clicks", "logs", "bills", "mails"];
         let name = rng.pick(&names).and_then(|name| TopicName::new(*name).ok()).expect("a valid name");
@@ -190,6 +215,10 @@ impl Admins {
                 true
             }
             Command::Assign(change) => self.reassignments.execute(change),
+            Command::ChangeAccess(change) => {
+                self.acls.execute(&change);
+                self.gate.execute(&change, !self.brokers.is_empty())
+            }
             Command::ChangeGroup { name, change } => {
                 self.share_starts.execute(name, change, &self.partition_counts())
             }
@@ -211,6 +240,7 @@ fn is_done(response: &Response) -> bool {
         Response::RaiseLevel(result) => result.is_ok(),
         Response::SetReplicas(result) => result.is_ok(),
         Response::ChangeGroup(result) => result.is_ok(),
+        Response::ChangeAccess(result) => result.is_ok(),
         _ => false,
     }
 }
@@ -225,10 +255,11 @@ fn metadata(view: &[u8]) -> Result<Metadata, String> {
 
 impl Model for Admins {
     fn invariant(&self) -> Invariant {
-        Invariant::X6
+        self.checked.unwrap_or(Invariant::X6)
     }
 
     fn command(&mut self, number: u64, rng: &mut Rng) -> Bytes {
+        self.starts_upgraded.get_or_insert_with(|| rng.below(3) == 0);
         let command = self.draw(number, rng);
         let bytes = match command.clone() {
             Command::Assign(AssignmentChange::Reassign { group, replicas })
@@ -238,6 +269,9 @@ impl Model for Admins {
             }
             Command::ReportConfigFile { values, .. } if self.mutant == Some(Mutant::LastConfigFileWins) => {
                 ClusterDefault::set_at_run_time(values.values().next().map(String::as_str)).encode()
+            }
+            Command::ChangeAccess(change) => {
+                Command::ChangeAccess(access::falsified(change, self.mutant)).encode()
             }
             _ => command.encode(),
         };
@@ -249,12 +283,20 @@ impl Model for Admins {
         let command = self.sent.get(&effect.number).cloned().ok_or("applies what no one has sent")?;
         let response = response(&effect.answer)?;
         let is_possible = self.execute(&command);
+        let metadata = metadata(&effect.view)?;
+
+        self.checked = Some(Invariant::X85);
+        self.gate.check(&metadata)?;
+        self.checked = Some(Invariant::X86);
+        self.acls.check(&metadata)?;
+        self.checked = matches!(command, Command::ChangeAccess(_)).then_some(Invariant::X85);
         demand!(is_done(&response) == is_possible, "answers {command:?} with {response:?}");
+        self.checked = None;
+
         if let Response::AllocateProducerIds(Ok(block)) = response {
             demand!(block.first >= self.next_producer, "gives producer id {} to two brokers", block.first);
             self.next_producer = block.ids().end;
         }
-        let metadata = metadata(&effect.view)?;
         let topics = metadata.topics().map(|topic| {
             let TopicKind::Records(settings) = &topic.kind else { return (topic.name.clone(), None) };
             let (partitions, settings) =

@@ -3,6 +3,7 @@
 //! A model plays the clients of an application. It also follows the log, and knows from a few obvious rules what the
 //! application must answer, and what clients must see of it.
 
+mod access;
 mod bank;
 mod cluster_configs;
 pub(crate) mod compaction;

@@ -332,6 +332,14 @@ mutants! {
     LastConfigFileWins = 148, "last config file wins",
         workload: Applications, invariant: "X6", origin: "KIP-226, on the precedence of configs";
 
+    /// Every start of a node with certificates turns access control on, also after an operator has opened the cluster.
+    ClosedAtEveryStart = 335, "closed at every start",
+        workload: Applications, invariant: "X85", origin: "the design of closed clusters";
+
+    /// A link adds its copies like any other ACLs, so the standby keeps an ACL that the source has revoked.
+    CopiedAclNotRecorded = 336, "copied acl not recorded",
+        workload: Applications, invariant: "X86", origin: "redpanda-data/redpanda#30718";
+
     /// A leader confirms an accept from memory and dies. The next one delivers the record again.
     AcceptAnsweredBeforeCommit = 150, "accept answered before its commit",
         workload: Shares, invariant: "X17", origin: "KIP-932, on durable acknowledgements";
