@@ -15,6 +15,7 @@ mod current;
 pub(crate) mod demotion;
 pub mod dev;
 mod lists;
+mod majority;
 pub(crate) mod managers;
 pub mod partition;
 pub(crate) mod relay;

@@ -561,9 +561,14 @@ paths:
     put:
       operationId: replaceDisk
       summary: >-
-        Accepts the new disk of a running node in place of its lost disk. 421 if a manager is asked to replace its own
-        disk (`flotilla cluster replace`)
+        Accepts the new disk of a running node in place of its lost disk. 409 if a partition would lose its majority.
+        421 if a manager is asked to replace its own disk (`flotilla cluster replace`)
       x-access: operator
+      parameters:
+        - name: force
+          in: query
+          description: Gives up a broker's old disk even if partitions lose their majority
+          schema: {type: boolean, default: false}
       responses:
         '200': {$ref: '#/components/responses/Text'}
         '400': {$ref: '#/components/responses/Invalid'}

@@ -85,7 +85,9 @@ pub enum ClusterCommand {
     /// First start the node with an empty data directory. After this command, the other nodes copy the data to the new disk.
     /// The old disk loses its vote, and a broker's old disk can never rejoin the cluster. To replace the disk of a manager,
     /// send the command to a different manager.
-    Replace(Node),
+    ///
+    /// The command refuses if a partition would have no majority of in-sync replicas without the old disk.
+    Replace(Replace),
     /// Add a new manager as a voter.
     ///
     /// First add the new manager to the list of managers on every node, start it, and restart the other nodes. Add one
@@ -135,8 +137,9 @@ impl ClusterCommand {
                 let request = format!("DELETE /v1/brokers/{}", node.id);
                 node.to.tell(&request)
             }
-            Self::Replace(node) => {
-                let request = format!("PUT /v1/nodes/{}/disk", node.id);
+            Self::Replace(Replace { node, force }) => {
+                let query = if force { "?force=true" } else { "" };
+                let request = format!("PUT /v1/nodes/{}/disk{query}", node.id);
                 node.to.tell(&request)
             }
             Self::AddManager(node) => {
@@ -232,6 +235,17 @@ pub struct Node {
     id: NodeId,
     #[command(flatten)]
     to: Managers,
+}
+
+/// The flags of `replace`.
+#[derive(Args)]
+pub struct Replace {
+    #[command(flatten)]
+    node: Node,
+    /// Give up a broker's old disk even if partitions lose their majority. These partitions then stay offline until you
+    /// recover or delete them, and can lose acknowledged records.
+    #[arg(long)]
+    force: bool,
 }
 
 /// The flags of `drain`.

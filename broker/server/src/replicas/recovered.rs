@@ -97,7 +97,7 @@ fn tell(log: &PartitionLog, verdict: &Verdict) {
             %group, partition = label, ?brokers,
             "this log was recovered, and stays closed until the listed brokers confirm that the partition has not \
              continued without it. Start those brokers. If a disk is lost, start that broker with an empty data directory, \
-             and run: flotilla cluster replace"
+             and run: flotilla cluster replace --force"
         ),
     }
 }
