@@ -119,6 +119,17 @@ def restarts(stage):
     wait_until_ready()
 
 
+def missing_volume(stage: Stage) -> None:
+    sh("systemctl stop flotilla; mv /var/lib/flotilla /var/lib/volume; systemctl start flotilla")
+    until("the node refuses", lambda: "found no data in" in sh("journalctl -u flotilla"), 60, every=0.5)
+    sh("systemctl stop flotilla")
+    report.check("an empty directory gets no new cluster", not sh("ls -A /var/lib/flotilla"))
+
+    sh("mv -T /var/lib/volume /var/lib/flotilla; systemctl reset-failed flotilla; systemctl start flotilla")
+    wait_until_ready()
+    report.check("the record returns with the volume", records() == ["first"])
+
+
 def link(stage: Stage) -> None:
     """The link is left running, so that the removal of the package has to stop it."""
     sh(f"echo 'FLAGS=--from old' > /etc/flotilla/link-old.env; systemctl enable --now {LINK}")
@@ -243,4 +254,4 @@ def switch(stage):
 if __name__ == "__main__":
     network.isolate()
     with own_cgroups() as cgroups:
-        play(boot, first_start, restarts, link, worker, upgrade_and_purge, switch)
+        play(boot, first_start, restarts, missing_volume, link, worker, upgrade_and_purge, switch)

@@ -15,6 +15,7 @@
 //! | [`subject`] | `--topic` and `--group` as Kafka's tools take them |
 #![forbid(unsafe_code)]
 
+mod data_marker;
 mod ephemeral;
 mod file;
 mod kafka_variables;

@@ -15,6 +15,7 @@ use flotilla_ops::process::{ReloadSignal, StopSignals};
 use flotilla_ops::{note, output, private};
 use manager::serve::{Manager, ManagerConfig};
 
+use crate::data_marker::DataMarker;
 use crate::plan::Plan;
 use crate::reload::Reloader;
 
@@ -71,6 +72,13 @@ async fn serve(
     let mut _manager_watch = None;
     let mut broker_watch = None;
 
+    let settings = reloader.started.settings().map_err(Failure::new)?;
+    let marker = settings.data_marker.filter(|_| !plan.is_ephemeral);
+    let marker = marker.map(|file| DataMarker::new(&file, &plan.data)).transpose().map_err(Failure::new)?;
+    if let Some(marker) = &marker {
+        marker.check()?;
+    }
+
     // Each node closes its own directory.
     if data_dir::has_only_nodes(&plan.data) {
         private::close(&plan.data);
@@ -93,6 +101,9 @@ async fn serve(
         let started = broker.insert(broker_node::start(args, wal).await?);
         started.set_preparing(!plan.topics.is_empty());
         broker_watch = Some(DirectoryWatch::start(&dir)?);
+    }
+    if let Some(marker) = &marker {
+        marker.set()?;
     }
 
     let announce = || {

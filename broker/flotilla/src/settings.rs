@@ -45,6 +45,10 @@ pub(crate) struct Settings {
     /// The data directory. It is created if it does not exist.
     #[arg(long, value_name = "DIR", default_value = "flotilla-data", value_parser = data_dir::parse)]
     pub(crate) data: PathBuf,
+    /// A file on another volume, which the node creates at its first start. While that file exists, the node refuses to
+    /// start without its data, for example because the volume is not mounted. The systemd unit sets this.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) data_marker: Option<PathBuf>,
     /// The host name or IP address at which clients and other nodes reach this machine. Default: the host of this node's
     /// manager in --managers, or 127.0.0.1 if all managers are on this machine.
     #[arg(long, value_name = "HOST", value_parser = host)]

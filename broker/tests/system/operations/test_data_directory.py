@@ -6,7 +6,7 @@ import pytest
 
 from cluster import Cluster
 from system.harness.commands import WITHIN
-from system.harness.node import ready_line
+from system.harness.node import Node, latest_log, ready_line
 
 
 @pytest.mark.parametrize("part", [".", "manager", "broker/groups", "broker/journal"])
@@ -41,3 +41,38 @@ def test_only_the_first_ready_line_announces_a_new_cluster(start_node):
 
     node.restart()
     assert "new cluster" not in ready_line(node.process)
+
+
+def test_a_node_with_a_marker_founds_a_cluster_only_once(stage, start_node):
+    marker = stage.dir / "has-data"
+    node = start_node("--data-marker", marker)
+    node.run("produce", "orders", "first")
+    node.stop()
+
+    volume = node.data.rename(stage.dir / "unmounted")
+    node.data.mkdir()
+    node.launch()
+    node.process.expect_exit(1)
+    assert node.process.child.wait(WITHIN) == 1
+    assert f"delete the file {marker}" in latest_log(node.process)
+    assert not list(node.data.iterdir())
+
+    volume.rename(node.data)
+    node.start()
+    assert node.run("consume", "orders", "--from-beginning").stdout == "first\n"
+
+    node.stop()
+    shutil.rmtree(node.data)
+    marker.unlink()
+    node.start()
+    assert "new cluster" in ready_line(node.process)
+    assert marker.exists()
+
+
+def test_a_marker_that_cannot_be_written_stops_the_node(stage):
+    node = Node(stage, "--data-marker", stage.dir / "missing" / "has-data")
+    node.launch()
+    node.process.expect_exit(1)
+
+    assert node.process.child.wait(WITHIN) == 1
+    assert "set data-marker to a file" in latest_log(node.process)
