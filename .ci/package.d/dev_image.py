@@ -171,6 +171,15 @@ def scripts_of_the_user(stage: Stage) -> None:
     remove()
 
 
+def empty_folder_of_the_host(stage: Stage) -> None:
+    sh("install -d -m 777 /run/empty")
+    sh(f"docker run --detach --name kafka -v /run/empty:/kafka {DEV_IMAGE}")
+    wait_until_healthy()
+
+    report.check("an empty folder at /kafka gets the data", "broker" in sh("ls /run/empty/kafka-logs"))
+    remove()
+
+
 def two_volumes(stage: Stage) -> None:
     for index, (used, other) in enumerate(permutations(["/kafka", "/var/lib/kafka/data"])):
         start = f"docker run --detach --name kafka -v used-{index}:{used}"
@@ -265,6 +274,7 @@ if __name__ == "__main__":
         other_images,
         defaults,
         scripts_of_the_user,
+        empty_folder_of_the_host,
         two_volumes,
         start_scripts,
         console,

@@ -7,21 +7,18 @@ mod listeners;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod wurstmeister;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use broker::cli::ListenerSetting;
 use broker::dev::InitialTopic;
-use flotilla_ops::flags::data_dir;
 use manager_metadata::configs::{ConfigDef, cluster};
 
 /// Where Compose files mount a volume without setting `log.dirs`.
 const MOUNTED_DIRECTORIES: [&str; 4] =
     ["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs", "/data"];
-
-/// Files for `wurstmeister/kafka` mount a volume at `/kafka`. A new volume gets this directory from the image.
-const WURSTMEISTER_DIRECTORY: &str = "/kafka/kafka-logs";
 
 /// The development image declares this directory as a volume, like the images from Apache and Confluent.
 const DEFAULT_DIRECTORY: &str = "/var/lib/kafka/data";
@@ -203,25 +200,23 @@ impl KafkaVariables {
             return list.with_value(first);
         }
 
-        let points = mounts.lines().filter_map(|line| line.split(' ').nth(1));
-        let volumes: Vec<_> = points.filter(|point| !matches!(*point, "/" | "/tmp")).collect();
+        let volumes: Vec<_> = mounts.lines().filter_map(writable_volume).collect();
         let is_mounted =
             |directory: &&str| volumes.iter().any(|volume| Path::new(directory).starts_with(volume));
-        let wurstmeister = Some(WURSTMEISTER_DIRECTORY).filter(|_| may_use_wurstmeister_directory());
+        let wurstmeister = Some(wurstmeister::DIRECTORY).filter(|directory| {
+            wurstmeister::is_for_data(Path::new(directory), Path::new(DEFAULT_DIRECTORY))
+        });
         let mounted = MOUNTED_DIRECTORIES.into_iter().chain(wurstmeister).find(is_mounted);
         Variable::default_of(mounted.unwrap_or(DEFAULT_DIRECTORY))
     }
 }
 
-/// Other files mount scripts at `/kafka`, so the directory must exist. A node keeps its data in either place.
-fn may_use_wurstmeister_directory() -> bool {
-    let has_data = |directory| {
-        let mut nodes = [data_dir::BROKER, data_dir::MANAGER].into_iter();
-        nodes.any(|role| data_dir::holds_node(&data_dir::of(Path::new(directory), role)))
-    };
-    let exists = Path::new(WURSTMEISTER_DIRECTORY).is_dir();
+/// The mount point in a line of `/proc/mounts`, if it can keep data.
+fn writable_volume(line: &str) -> Option<&str> {
+    let [_, point, _, options, ..] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
+    let is_read_only = options.split(',').any(|option| option == "ro");
 
-    has_data(WURSTMEISTER_DIRECTORY) || exists && !has_data(DEFAULT_DIRECTORY)
+    (!is_read_only && !matches!(point, "/" | "/tmp")).then_some(point)
 }
 
 /// A list for a message, or `None` without variables. The list omits the values, which may be passwords.

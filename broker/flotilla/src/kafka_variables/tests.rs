@@ -215,6 +215,13 @@ fn the_data_goes_to_the_mounted_volume() {
 }
 
 #[test]
+fn a_read_only_volume_gets_no_data() {
+    let mounts = "/dev/sda /data ext4 ro,relatime 0 0\n";
+
+    assert_eq!(variables("").data_directory(mounts).value, DEFAULT_DIRECTORY);
+}
+
+#[test]
 fn without_the_setting_only_listeners_cause_a_warning() {
     for (text, warnings) in [(APACHE, 1), ("KAFKA_BOOTSTRAP_SERVERS=a:1 KAFKA_NUM_PARTITIONS=0", 0)] {
         let mut layers = layers("", &[], "").unwrap();
