@@ -86,7 +86,7 @@ pub(super) fn run(name: &str, all: bool, at: &Bootstrap, out: &mut impl Write) -
             list(&partition.replicas),
             // Only a leader can tell.
             partition.leader.map_or_else(|| "?".to_owned(), |_| list(&partition.in_sync)),
-            list(&partition.behind),
+            partition.leader.map_or_else(|| "?".to_owned(), |_| list(&partition.behind)),
             if alone.is_some() { "?".to_owned() } else { list(&partition.away) },
             list(&partition.damaged),
             number(partition.start),
@@ -130,11 +130,13 @@ struct Described {
     partition: i32,
     leader: Option<i32>,
     epoch: i32,
-    /// The brokers that should have a replica. Each one is in exactly one of the next four lists.
+    /// The brokers that should have a replica. Each one is in exactly one of the next five lists.
     replicas: Vec<i32>,
     in_sync: Vec<i32>,
     /// Brokers that lack records, as after a restart or with a full disk.
     behind: Vec<i32>,
+    /// The connected brokers of a partition without a leader. Only a leader can tell whether they are in sync.
+    unknown: Vec<i32>,
     /// Brokers that the queried broker is not connected to.
     away: Vec<i32>,
     /// Brokers that report their own replica as damaged.
@@ -165,15 +167,19 @@ impl Described {
         let (away, there): (_, Vec<i32>) = whole
             .into_iter()
             .partition(|node| !live.contains(node) || partition.offline_replicas.contains(&BrokerId(*node)));
+        let leader = (partition.leader_id.0 >= 0).then_some(partition.leader_id.0);
+        let (known, unknown): (Vec<i32>, _) = there.into_iter().partition(|_| leader.is_some());
         let (in_sync, behind) =
-            there.into_iter().partition(|node| partition.isr_nodes.contains(&BrokerId(*node)));
+            known.into_iter().partition(|node| partition.isr_nodes.contains(&BrokerId(*node)));
+
         Self {
             partition: index,
-            leader: (partition.leader_id.0 >= 0).then_some(partition.leader_id.0),
+            leader,
             epoch: partition.leader_epoch,
             replicas: partition.replica_nodes.iter().map(|node| node.0).collect(),
             in_sync,
             behind,
+            unknown,
             away,
             damaged,
             start: reports.starts.get(&index).copied(),
@@ -285,7 +291,7 @@ mod tests {
             serde_json::to_value(shown).expect("it is JSON")
         };
         let expected = json!({"partition": 4, "leader": 1, "epoch": 7, "replicas": [1, 2, 3, 4, 5],
-                              "in-sync": [1], "behind": [4], "away": [2, 5], "damaged": [3],
+                              "in-sync": [1], "behind": [4], "unknown": [], "away": [2, 5], "damaged": [3],
                               "start": null, "end": null, "last-stable": null, "bytes": null, "pinned": false});
         assert_eq!(described(&[(4, 3), (5, 1)]), expected);
         assert_eq!(described(&[])["in-sync"], json!([1, 3]));

@@ -68,9 +68,9 @@ pub(super) fn topic(metadata: &Metadata, handle: &NodeHandle, topic: &Topic, liv
         let (offline, mut in_sync): (Vec<NodeId>, Vec<NodeId>) =
             replicas.iter().copied().partition(is_offline);
         // A leader lists a new replica as behind only once it has heard of the move.
-        let is_added =
-            |node: &NodeId| adding.contains(node) && leader.is_none_or(|(leader, _)| leader != *node);
-        in_sync.retain(|node| !is_behind(node) && !is_added(node));
+        let is_added = |node: &NodeId, leader: NodeId| adding.contains(node) && leader != *node;
+        // Only a leader knows which replicas are in sync.
+        in_sync.retain(|node| leader.is_some_and(|(leader, _)| !is_behind(node) && !is_added(node, leader)));
         PartitionInfo { leader, replicas, in_sync, offline }
     };
     TopicInfo {
