@@ -9,6 +9,7 @@ use manager_metadata::disks::{Disks, NEARLY_FULL};
 use manager_metadata::finding::{Finding, Reader};
 use manager_metadata::{Broker, BrokerState, FeatureLevel, Metadata, Topic};
 use raft_core::{GroupId, NodeId, Term};
+use raft_net::Progress;
 
 use super::Kind;
 use super::causes::Cause;
@@ -31,6 +32,8 @@ pub struct Seen {
     leaders: BTreeMap<GroupId, (Term, NodeId)>,
     /// The partitions without a leader whose last leader, or whose majority, has been away meanwhile.
     failed: BTreeSet<GroupId>,
+    /// The partitions with a new leader whose previous leader has confirmed that it knows of the change.
+    handed_over: BTreeSet<GroupId>,
     /// The members of each group that are behind, as its leader says.
     behind: BTreeMap<GroupId, Vec<NodeId>>,
     live: BTreeSet<NodeId>,
@@ -124,6 +127,27 @@ impl Seen {
         Self { away, ..seen }
     }
 
+    /// The previous leaders that seem to have handed a partition over while they were healthy. A manager can hear of
+    /// an election before it notices the failure, so ask these replicas, and [`confirm`](Self::confirm) the answers.
+    pub fn to_confirm(&self, before: &Self) -> Vec<(GroupId, NodeId)> {
+        let previous = self.leaders.iter().filter_map(|(group, (_, leader))| {
+            let (_, last) = before.leaders.get(group).filter(|(_, last)| last != leader)?;
+            let cause = Cause::of(&self.metadata, &self.reorders, *group, (*last, *leader))?;
+
+            (cause.is_optional() && self.live.contains(last)).then_some((*group, *last))
+        });
+        previous.collect()
+    }
+
+    /// A leader that has handed over knows the new term. One that is frozen or cut off does not.
+    pub fn confirm(&mut self, answers: &BTreeMap<(GroupId, NodeId), Progress>) {
+        for ((group, _), said) in answers {
+            if self.leaders.get(group).is_some_and(|(term, _)| said.term >= *term) {
+                self.handed_over.insert(*group);
+            }
+        }
+    }
+
     fn look(view: &ClusterView, last_leader: Option<(Term, NodeId)>) -> Self {
         let leader = view.root.and_then(|root| Some((root.term, root.leader?)));
         let lost = view.reassignment.iter().flat_map(|reassignment| reassignment.away.keys());
@@ -135,6 +159,7 @@ impl Seen {
             leader: leader.or(last_leader),
             leaders: view.leaders.clone(),
             failed: BTreeSet::new(),
+            handed_over: BTreeSet::new(),
             behind: view.behind.clone(),
             live,
             away: BTreeSet::new(),
@@ -405,6 +430,7 @@ impl Changes {
                 let is_handover = last != leader && after.live.contains(last) && !before.away.contains(last);
                 let was_well = before.can_lead(*last, *group)
                     && !before.failed.contains(group)
+                    && after.handed_over.contains(group)
                     && !after.is_behind(*last, *group);
 
                 let cause = Cause::of(&after.metadata, &after.reorders, *group, pair);

@@ -29,6 +29,8 @@ const MAX_ELECTIONS: usize = 10_000;
 const MAX_WAITING: usize = 32;
 /// After a change, a manager waits this long for others, which often belong to it.
 const GATHER: Duration = Duration::from_millis(500);
+/// How long a previous leader has to confirm a handover.
+const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
 /// A manager that starts gives the other nodes this long to connect. Those that do not are away.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 /// The pause before a manager asks again whether its metadata is current.
@@ -193,11 +195,18 @@ async fn look_again_and_again(client: ManagerClient, cluster_view: ViewSource, h
             changed = view.changed() => if changed.is_err() { return },
         }
         tokio::time::sleep(GATHER).await;
-        let now = seen.next(&cluster_view());
+        let time_us = now_us();
+        let mut now = seen.next(&cluster_view());
+
+        let previous_leaders = now.to_confirm(&seen);
+        if !previous_leaders.is_empty() {
+            now.confirm(&client.handle().ask_replicas(previous_leaders, CONFIRM_WITHIN).await);
+        }
+
         let mut news = Changes::between(&seen, &now);
         news.add_access(view.access_changes(seen.metadata(), now.metadata()));
         news.add_configs(&view.config_changes(seen.metadata(), now.metadata()));
-        history.add(now_us(), news);
+        history.add(time_us, news);
         seen = now;
     }
 }

@@ -3,6 +3,7 @@
 use manager_metadata::reassign::balance::Imbalance;
 use manager_metadata::testing::{apply_all, create, delete, disk, newest_cluster, register, replicas};
 use manager_metadata::{Command, Demotion};
+use raft_core::{LogIndex, RoleKind};
 
 use super::*;
 use crate::status::reassignments::ReassignmentReport;
@@ -30,9 +31,27 @@ fn group(number: u32) -> GroupId {
     GroupId::new(number, 1)
 }
 
+/// The changes up to `view`, if each previous leader that is asked answers with `term`, or else not at all.
+fn confirmed(before: &Seen, view: &ClusterView, term: Option<u64>) -> Changes {
+    let last = LogIndex::ZERO;
+    let answer = term.map(Term::new).map(|term| Progress {
+        role: RoleKind::Follower,
+        term,
+        last,
+        commit: last,
+        votes: true,
+        has_room: true,
+        members: Vec::new(),
+    });
+
+    let mut after = before.next(view);
+    let asked = after.to_confirm(before).into_iter();
+    after.confirm(&asked.filter_map(|replica| Some((replica, answer.clone()?))).collect());
+    Changes::between(before, &after)
+}
+
 fn said(before: &ClusterView, after: &ClusterView) -> Vec<String> {
-    let before = Seen::first(before);
-    let changes = Changes::between(&before, &before.next(after));
+    let changes = confirmed(&Seen::first(before), after, Some(3));
     changes.events.into_iter().map(|news| news.finding.text).collect()
 }
 
@@ -98,7 +117,7 @@ fn is_return(earlier: &[&ClusterView], last: &ClusterView) -> bool {
     let mut last = last.clone();
     last.leaders.insert(group(1), (Term::new(3), node(2)));
 
-    let changes = Changes::between(&before, &before.next(&last));
+    let changes = confirmed(&before, &last, Some(3));
     let text = &changes.events.last().unwrap().finding.text;
     assert!(text.starts_with("broker 2 now leads lines/0"), "{text}");
     text.contains("returns to the preferred leader")
@@ -132,6 +151,24 @@ fn an_election_after_a_failure_is_no_return() {
     let mut hung = well.clone();
     hung.behind.insert(group(1), vec![node(1)]);
     assert!(!is_return(&[&well], &hung));
+}
+
+#[test]
+fn an_election_is_no_return_unless_the_previous_leader_knows_of_it() {
+    let before = Seen::first(&led_by_another(&[]));
+    let mut after = led_by_another(&[]);
+    after.leaders.insert(group(1), (Term::new(3), node(2)));
+
+    for (term, cause) in
+        [(None, ""), (Some(2), ""), (Some(3), ": the leadership returns to the preferred leader")]
+    {
+        let events = confirmed(&before, &after, term).events;
+
+        assert_eq!(
+            events[0].finding.text,
+            format!("broker 2 now leads lines/0 (previously broker 1){cause}")
+        );
+    }
 }
 
 #[test]
