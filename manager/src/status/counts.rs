@@ -41,7 +41,7 @@ impl ClusterCounts {
             counts.partitions += 1;
             counts.without_all_copies += u64::from(in_sync < replicas);
             counts.without_leader += u64::from(health.leader.is_none());
-            counts.without_majority += u64::from(health.is_stopped());
+            counts.without_majority += u64::from(health.is_stopped() || health.lacks_room());
             counts.replicas += replicas as u64;
             counts.in_sync += in_sync as u64;
         }

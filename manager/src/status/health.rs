@@ -6,6 +6,7 @@ use manager_metadata::{BrokerId, Partition, Replicas, Topic, Transition};
 use raft_core::{GroupId, NodeId};
 
 use super::PartitionStatus;
+use super::connections::BrokenConnections;
 use super::view::ClusterView;
 
 /// What a manager knows about the replicas of a partition.
@@ -133,6 +134,17 @@ impl<'a> ReplicaHealth<'a> {
             !has_majority(self.voters, *broker)
                 || may_have_changed && !has_majority(&self.partition.replicas, *broker)
         })
+    }
+
+    /// The brokers without which no in-sync replica would reach a majority.
+    pub(super) fn needed_to_connect(&self, broken: &BrokenConnections) -> impl Iterator<Item = BrokerId> {
+        let could_elect = move |without: BrokerId| {
+            let remaining = || self.in_sync().filter(move |id| *id != without);
+            let reached = |candidate| remaining().filter(|id| !broken.separates(candidate, *id)).count();
+            remaining().any(|candidate| reached(candidate) >= self.voters.majority())
+        };
+
+        self.in_sync().filter(move |broker| !broken.is_empty() && !could_elect(*broker))
     }
 }
 

@@ -29,7 +29,7 @@ fn add_cluster(page: &mut MetricsText, view: &ClusterView, handle: &NodeHandle) 
     );
     page.gauge(
         "flotilla_cluster_partitions_without_majority",
-        "Partitions that reject writes because no majority of their replicas is available.",
+        "Partitions that reject writes because no majority of their replicas is available and has free disk space.",
         counts.without_majority,
     );
     let moving = view.reassignment.as_ref().and_then(|reassignment| reassignment.moving).unwrap_or(0);

@@ -6,6 +6,7 @@
 
 mod access;
 mod backup;
+mod connections;
 mod counts;
 mod health;
 pub mod lists;
@@ -16,6 +17,7 @@ mod pins;
 pub mod preview;
 mod problem;
 mod problems;
+mod racks;
 pub mod reassignments;
 pub mod reorders;
 pub(crate) mod reports;
@@ -33,6 +35,7 @@ use manager_metadata::{Broker, BrokerId, BrokerState, Demotion, Metadata, Topic}
 use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
+use self::connections::BrokenConnections;
 use self::problems::problems;
 use self::view::ClusterView;
 
@@ -182,7 +185,9 @@ impl Status {
             view.managers.ids().partition(|id| *id == view.manager || view.live.contains(id));
         let number = |ids: Vec<NodeId>| ids.into_iter().map(NodeId::as_u64).collect();
         let slow = storage::slow_disks(view, alerts);
-        let mut tallies = tallies(&partitions, &view.full, &slow);
+        let broken =
+            BrokenConnections::of(alerts, partitions.iter().map(|(_, _, health)| health.in_sync().collect()));
+        let mut tallies = tallies(&partitions, &view.full, &slow, &broken);
         let is_copying = partitions.iter().any(|(_, _, health)| health.is_copying());
         let needy =
             || partitions.iter().map(|(_, _, health)| health).filter(|health| health.may_need_others());
@@ -205,7 +210,11 @@ impl Status {
         Self {
             problems: problem_details.iter().map(|problem| problem.text.clone()).collect(),
             problem_details,
-            notices: notices::notices(view, alerts).into_iter().chain(slow_commits).collect(),
+            notices: notices::notices(view, alerts)
+                .into_iter()
+                .chain(slow_commits)
+                .chain(broken.notice())
+                .collect(),
             backup: BackupStatus::of(
                 view,
                 alerts,
@@ -247,6 +256,7 @@ fn tallies(
     partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
     full: &BTreeSet<BrokerId>,
     slow: &BTreeSet<BrokerId>,
+    broken: &BrokenConnections,
 ) -> BTreeMap<BrokerId, Tally> {
     let mut tallies: BTreeMap<BrokerId, Tally> = BTreeMap::new();
     for (_, _, health) in partitions {
@@ -254,7 +264,7 @@ fn tallies(
         for broker in replicas.as_slice() {
             tallies.entry(*broker).or_default().partitions += 1;
         }
-        for broker in health.needed(full, slow) {
+        for broker in health.needed(full, slow).chain(health.needed_to_connect(broken)) {
             tallies.entry(broker).or_default().is_needed = true;
         }
         if let Some(leader) = health.leader {

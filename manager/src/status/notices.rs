@@ -29,6 +29,7 @@ pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<NodeId, Alerts>) -> 
     notices.extend(super::access::notices(metadata, reader));
     notices.extend(disputed_configs(metadata).filter(|_| reader.sees(&Subject::ClusterConfigs)));
     notices.extend(too_few_replicas(metadata, reader));
+    notices.extend(super::racks::notices(view));
     notices.extend(shared_hosts(view));
     notices.extend(held_level(view));
     notices.extend(metadata.usage().iter().filter_map(Usage::notice).map(|it| format!("the cluster {it}")));

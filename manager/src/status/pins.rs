@@ -4,51 +4,19 @@ use std::collections::BTreeSet;
 
 use flotilla_ops::table::count;
 use manager_metadata::finding::Reader;
-use manager_metadata::{BrokerId, Metadata, Partition, Replicas, Topic, TopicName};
+use manager_metadata::{Metadata, Replicas, Topic, TopicName};
 
 use super::notices::names;
+use super::racks;
 use super::view::ClusterView;
 
 /// How many pinned topics a text names.
 const MAX_PINNED: usize = 20;
 
 pub(super) fn notices(view: &ClusterView) -> impl Iterator<Item = String> {
-    let in_one_rack = topics_sharing_racks(view);
-    let notices = [
-        shared_racks(&in_one_rack, &view.reader),
-        overridden(&view.metadata, &view.reader),
-        unbalanced(view, &in_one_rack),
-    ];
+    let notices = [overridden(&view.metadata, &view.reader), unbalanced(view, &racks::pinned_topics(view))];
 
     notices.into_iter().flatten()
-}
-
-/// The topics with a pinned partition that a fit broker could spread over more racks.
-fn topics_sharing_racks(view: &ClusterView) -> Vec<&Topic> {
-    let metadata = &*view.metadata;
-    let racks = metadata.racks();
-    let is_target = |broker: &BrokerId| metadata.fitness(*broker).is_fit() && !view.full.contains(broker);
-    let targets: Vec<BrokerId> = view.live.iter().copied().filter(is_target).collect();
-
-    let could_separate = |replicas: &[BrokerId]| {
-        let neighbours = |broker: &BrokerId| racks.count(racks.of(*broker), replicas.iter().copied());
-        let most = replicas.iter().map(neighbours).max().unwrap_or(0);
-        most > 1 && targets.iter().any(|to| !replicas.contains(to) && neighbours(to) + 1 < most)
-    };
-    let is_exposed = |partition: &Partition| {
-        metadata.is_pinned(partition.group) && could_separate(partition.replicas.as_slice())
-    };
-
-    metadata.topics().map(|topic| &**topic).filter(|topic| topic.partitions.iter().any(is_exposed)).collect()
-}
-
-fn shared_racks(topics: &[&Topic], reader: &Reader) -> Option<String> {
-    Some(format!(
-        "these topics have a pinned partition with several replicas in one rack, so the loss of that rack can make the \
-         partition unavailable: {}. To let the managers move a replica to another rack: flotilla topic alter NAME \
-         --unpin",
-        names(topics.iter().copied(), MAX_PINNED, reader)?
-    ))
 }
 
 /// The pins that hold brokers which their users never chose.

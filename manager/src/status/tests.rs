@@ -1,5 +1,6 @@
 //! What the status says about clusters with all kinds of faults.
 
+mod layout;
 mod moves;
 mod readers;
 
@@ -406,6 +407,10 @@ fn partitions_without_a_majority_with_room_are_counted() {
         Status::of(&view).problems[0]
             .starts_with("2 partitions have no majority of replicas with free disk space")
     );
+    assert_eq!(ClusterCounts::of(&view).without_majority, 2);
+
+    view.live.insert(NodeId::new(2));
+    assert_eq!(ClusterCounts::of(&view).without_majority, 0);
 }
 
 #[test]
