@@ -2,7 +2,8 @@
 # `summary` says what has happened and what to do, and `manual` gives the page with further steps.
 #
 # Only the leading manager reports flotilla_cluster_*, and only a group's coordinator reports its lag. The rules drop the
-# label `instance` of these series, so that an alert survives a failover.
+# label `instance` of these series, so that an alert survives a failover, and `keep_firing_for` bridges the gap until
+# the next node is scraped. The file needs Prometheus 2.42 or later.
 groups:
   - name: flotilla-availability
     rules:
@@ -16,6 +17,7 @@ groups:
       - alert: FlotillaNodeAway
         expr: max by (job) (flotilla_cluster_brokers_away + flotilla_cluster_managers_away) > 0
         for: 1m
+        keep_firing_for: 1m
         labels: { severity: warning }
         annotations:
           summary: "The leading manager cannot reach {{ $value }} of the nodes. `flotilla cluster status` lists them. Start those nodes, or check the network."
@@ -37,14 +39,16 @@ groups:
       - alert: FlotillaPartitionsWithoutMajority
         expr: max by (job) (flotilla_cluster_partitions_without_majority) > 0
         for: 10s
+        keep_firing_for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} partitions are offline, because a majority of their replicas is unavailable. Restart the brokers that `flotilla cluster status` lists."
+          summary: "{{ $value }} partitions reject writes, because a majority of their replicas is unavailable or has no free disk space. `flotilla cluster status` lists the brokers to restart and the disks that are full."
           manual: docs/operate/recover.md
 
       - alert: FlotillaPartitionsWithoutLeader
         expr: max by (job) (flotilla_cluster_partitions_without_leader - flotilla_cluster_partitions_without_majority) > 0
         for: 10s
+        keep_firing_for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} partitions are offline although a majority of their replicas is up. Run `flotilla cluster partitions --problems`, and read the logs of their brokers."
@@ -52,6 +56,7 @@ groups:
       - alert: FlotillaPartitionsUnderReplicated
         expr: max by (job) (flotilla_cluster_partitions_without_all_copies) > 0
         for: 15m
+        keep_firing_for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} partitions are under-replicated: a replica is unavailable or out of sync. Run `flotilla cluster status`."
@@ -59,6 +64,7 @@ groups:
       - alert: FlotillaCopiesPaused
         expr: max by (job) (flotilla_cluster_partitions_without_all_copies) > 0 and on (job) flotilla_cluster_copies_paused == 1
         for: 5m
+        keep_firing_for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} partitions are under-replicated, and no lost replica is replaced while copies are paused. Run `flotilla cluster config reset replica.copy.rate`."
@@ -68,6 +74,7 @@ groups:
       - alert: FlotillaStatusProblem
         expr: max by (job) (flotilla_cluster_problems) > 0
         for: 15m
+        keep_firing_for: 1m
         labels: { severity: warning }
         annotations:
           summary: "The cluster has {{ $value }} problems. `flotilla cluster status` says what to do."
@@ -75,6 +82,7 @@ groups:
       - alert: FlotillaStatusNotice
         expr: max by (job) (flotilla_cluster_notices) > 0
         for: 1h
+        keep_firing_for: 1m
         labels: { severity: info }
         annotations:
           summary: "`flotilla cluster status` reports {{ $value }} notices. The cluster works, but needs attention: run that command to read the notices."
@@ -82,6 +90,7 @@ groups:
       - alert: FlotillaClusterOpen
         expr: max by (job) (flotilla_cluster_open) > 0
         for: 15m
+        keep_firing_for: 1m
         labels: { severity: warning }
         annotations:
           summary: "Anyone on the network can read, write and delete topics without a login. Close the cluster with `flotilla cluster access on`, or confirm the state with `flotilla cluster access off`."
@@ -106,6 +115,7 @@ groups:
       - alert: FlotillaTopicsWithOneReplica
         expr: max by (job) (flotilla_cluster_topics_with_one_replica) > 0
         for: 1h
+        keep_firing_for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} topics have only one replica, so a single disk failure loses records. `flotilla cluster status` lists the topics. Run `flotilla topic alter NAME --replicas 3` for each topic."
@@ -223,6 +233,7 @@ groups:
           min by (job, group, topic) (min_over_time(flotilla_consumer_group_lag[5m]))
             > max by (job, group, topic) (max_over_time(flotilla_consumer_group_lag[5m] offset 10m))
         for: 10m
+        keep_firing_for: 1m
         labels: { severity: warning }
         annotations:
           summary: "The group {{ $labels.group }} is {{ $value | humanize }} offsets behind in {{ $labels.topic }}, and its lag keeps growing. Start or add consumers, or delete the group if it is unused."
@@ -232,6 +243,7 @@ groups:
           max by (job, group, topic) (flotilla_consumer_group_uncommitted_partitions) > 0
             and on (job, group) max by (job, group) (flotilla_consumer_group_members) > 0
         for: 15m
+        keep_firing_for: 1m
         labels: { severity: warning }
         annotations:
           summary: "The group {{ $labels.group }} has members, but has never committed an offset in {{ $value }} partitions of {{ $labels.topic }} that have records. Check whether its consumers hang. If the consumers start at the end of a quiet topic, reset the group to `latest`."
@@ -241,6 +253,7 @@ groups:
           min by (job, group, topic) (min_over_time(flotilla_share_group_waiting_records[5m]))
             > max by (job, group, topic) (max_over_time(flotilla_share_group_waiting_records[5m] offset 10m))
         for: 10m
+        keep_firing_for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanize }} records of {{ $labels.topic }} are waiting for the share group {{ $labels.group }}, and the backlog keeps growing. Start or add workers, or delete the group if it is unused."
@@ -248,6 +261,7 @@ groups:
       - alert: FlotillaJobWaitingLong
         expr: max by (job, group, topic) (flotilla_share_group_oldest_waiting_seconds) > 900
         for: 5m
+        keep_firing_for: 1m
         labels: { severity: warning }
         annotations:
           summary: "A job of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for a worker of the share group {{ $labels.group }}. Start or add workers, or resume the queue if it is paused."
@@ -255,6 +269,7 @@ groups:
       - alert: FlotillaKeysHeld
         expr: max by (job, group, topic) (flotilla_share_group_held_records) > 0
         for: 1m
+        keep_firing_for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanize }} failed jobs of {{ $labels.topic }} hold their keys in the share group {{ $labels.group }}, so later jobs with those keys do not run. `flotilla queue jobs NAME --state held` lists the failed jobs. Fix the cause, and then run `flotilla queue retry` or `flotilla queue discard`."
@@ -264,9 +279,11 @@ groups:
       - alert: FlotillaJobBlockedLong
         expr: |
           max by (job, group, topic) (flotilla_share_group_oldest_blocked_seconds) > 3600
-            and max by (job, group, topic) (delta(flotilla_share_group_oldest_blocked_seconds[30m])) > 1700
+            and max by (job, group, topic) (max_over_time(flotilla_share_group_oldest_blocked_seconds[2m]))
+              - max by (job, group, topic) (max_over_time(flotilla_share_group_oldest_blocked_seconds[2m] offset 30m)) > 1700
             unless max by (job, group, topic) (flotilla_share_group_held_records) > 0
         for: 5m
+        keep_firing_for: 1m
         labels: { severity: warning }
         annotations:
           summary: "A due job of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for an earlier job with the same key in the share group {{ $labels.group }}. `flotilla queue describe NAME` shows the first job of each blocked key. Finish, retry or cancel that job."
@@ -299,6 +316,7 @@ groups:
       - alert: FlotillaJobsFailed
         expr: max by (job, group, topic) (flotilla_share_group_awaiting_redrive_records) > 0
         for: 5m
+        keep_firing_for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanize }} failed jobs of {{ $labels.topic }} await a redrive in the share group {{ $labels.group }}. `flotilla group redrive NAME --dry-run` lists them with their reasons. Fix the cause, and then redrive or skip the jobs."
@@ -307,6 +325,7 @@ groups:
       - alert: FlotillaDeadLettersStuck
         expr: max by (job, group, topic) (flotilla_share_group_archiving_records) > 0
         for: 5m
+        keep_firing_for: 1m
         labels: { severity: warning }
         annotations:
           summary: "The share group {{ $labels.group }} cannot write {{ $value | humanize }} records of {{ $labels.topic }} to its dead-letter topic. Check that this topic exists, has a leader, and has `errors.deadletterqueue.group.enable=true`."
@@ -362,11 +381,17 @@ groups:
           summary: "A link cannot copy some topics or group offsets. `flotilla link status` lists them."
           manual: docs/operate/standby.md#monitor-the-standby
 
+      # A partition's count moves with its leader, so only the sum of all brokers shows a rise.
       - alert: FlotillaLinkMissedRecords
-        expr: delta(flotilla_link_missed_records[1h]) > 0
+        expr: |
+          sum by (job) (flotilla_link_missed_records)
+            > (max_over_time(sum by (job) (flotilla_link_missed_records)[10m:1m] offset 1h)
+              or 0 * sum by (job) (flotilla_link_missed_records))
+        for: 2m
+        keep_firing_for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Linked partitions on {{ $labels.instance }} are missing records that the source cluster deleted before the link copied them. `flotilla link status` lists the topics. Raise the retention in the source cluster, or keep the link running."
+          summary: "Linked partitions are missing records that the source cluster deleted before the link copied them. `flotilla link status` lists the topics. Raise the retention in the source cluster, or keep the link running."
 
       - alert: FlotillaLinkBehind
         expr: flotilla_link_lag_seconds > 300 and flotilla_link_stopped_partitions == 0

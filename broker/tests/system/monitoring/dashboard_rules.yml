@@ -167,16 +167,47 @@ tests:
       - { series: 'flotilla_link_cut_age_seconds{instance="c"}', values: 0+60x40 }
       - { series: 'flotilla_link_problems{instance="a"}', values: 2x40 }
       - { series: 'flotilla_link_problems{instance="b"}', values: 0x40 }
-      - { series: 'flotilla_link_missed_records{instance="a"}', values: 7x40 }
-      - { series: 'flotilla_link_missed_records{instance="b"}', values: 0x30 50x9 }
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples:
           - { labels: '{alertname="FlotillaLinkIncomplete", instance="a"}', value: 1 }
-          - { labels: '{alertname="FlotillaLinkMissedRecords", instance="b"}', value: 1 }
           - { labels: '{alertname="FlotillaBackupBehind", instance="b"}', value: 1 }
           - { labels: '{alertname="FlotillaBackupProblem", instance="a"}', value: 1 }
           - { labels: '{alertname="FlotillaLinkBehind", instance="a"}', value: 1 }
           - { labels: '{alertname="FlotillaLinkCutOld", instance="c"}', value: 1 }
           - { labels: '{alertname="FlotillaLinkStopped", instance="b"}', value: 1 }
+
+  - name: the coordinator and the leading manager change, with one evaluation without either
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_share_group_oldest_blocked_seconds{instance="a", group="g"}', values: 0+60x79 stale }
+      - { series: 'flotilla_share_group_oldest_blocked_seconds{instance="b", group="g"}', values: _x81 4860+60x60 }
+      - { series: 'flotilla_cluster_notices{instance="a"}', values: 1x79 stale }
+      - { series: 'flotilla_cluster_notices{instance="b"}', values: _x81 1x60 }
+    promql_expr_test:
+      - expr: sum by (alertname) (count_over_time(ALERTS{alertstate="firing"}[59m30s]))
+        eval_time: 130m
+        exp_samples:
+          - { labels: '{alertname="FlotillaJobBlockedLong"}', value: 60 }
+          - { labels: '{alertname="FlotillaStatusNotice"}', value: 60 }
+
+  - name: a link misses records, or a partition with missed records gets another leader
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_link_missed_records{job="moved", instance="a"}', values: 7x99 0x100 }
+      - { series: 'flotilla_link_missed_records{job="moved", instance="b"}', values: 0x104 7x95 }
+      - { series: 'flotilla_link_missed_records{job="missed", instance="a"}', values: 7x99 50x10 stale }
+      - { series: 'flotilla_link_missed_records{job="missed", instance="b"}', values: 0x110 50x89 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (count_over_time(ALERTS{alertstate="firing"}[110m]))
+        eval_time: 200m
+        exp_samples:
+          - { labels: '{alertname="FlotillaLinkMissedRecords", job="missed"}', value: 1 }
+      - expr: count by (job) (ALERTS{alertstate="firing"})
+        eval_time: 130m
+        exp_samples:
+          - { labels: '{job="missed"}', value: 1 }
+      - expr: ALERTS
+        eval_time: 200m
+        exp_samples: []

@@ -1,7 +1,7 @@
 """Debian's Prometheus watches `flotilla dev` with the configuration, the rules and the dashboard of docs/deploy.
 
 The files run as they are shipped, with three changes: the ports, a scrape every second, and times 30 times shorter in
-the rules for growing lag.
+the rules that compare with an earlier value.
 """
 
 import itertools
@@ -50,7 +50,8 @@ class Prometheus:
         (name,) = config["rule_files"]
         rules = yaml.safe_load((DEPLOY / name).read_text())
         self.rules = {rule["alert"]: rule for group in rules["groups"] for rule in group["rules"]}
-        for rule, key in itertools.product((self.rules[LAG], self.rules[BACKLOG]), ("expr", "for")):
+        comparing = (self.rules[name] for name in (LAG, BACKLOG, "FlotillaJobBlockedLong"))
+        for rule, key in itertools.product(comparing, ("expr", "for")):
             rule[key] = re.sub(r"\b(\d+)m\b", lambda time: f"{int(time[1]) * 2}s", rule[key])
         (stage.dir / name).write_text(yaml.safe_dump(rules))
 
