@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_core::{Configuration, Fault, GroupId, NodeId, RoleKind};
-use raft_net::sans_io::{FrameBody, Limits, recover};
+use raft_core::{AppendOutcome, AppendReply, Configuration, Fault, GroupId, Message, NodeId, RoleKind, Term};
+use raft_net::sans_io::{Frame, FrameBody, Limits, recover};
 use raft_net::{GroupSpec, NodeStatus, Recovery};
 use raft_wal::{Fs, RealFs, Space};
 
@@ -415,9 +415,8 @@ fn a_replica_with_a_hole_does_not_lead() {
     assert_eq!((net.read(leader), net.read(away)), (content.clone(), content));
 }
 
-/// Each failed read for a follower began the next one, and logged a warning, until the leader had stepped down.
-#[test]
-fn a_leader_does_not_read_its_hole_again_and_again() {
+/// Returns a leader that can neither mend its log nor hand over, and its only follower. The leader's reads wait.
+fn leader_with_a_hole() -> (Net, u64, u64) {
     let (mut net, _) = net();
     let (leader, away) = (net.leader(), net.follower());
     net.kill(away);
@@ -431,9 +430,13 @@ fn a_leader_does_not_read_its_hole_again_and_again() {
     net.boot(away);
     net.open(away);
     net.connect_all();
-    // The leader can neither mend its log nor hand over.
     net.kill(6 - leader - away);
     net.run(Duration::from_secs(2));
+    (net, leader, away)
+}
+
+/// Runs for half a second, and returns how often the leader has read its files.
+fn run_reads(net: &mut Net, leader: u64) -> usize {
     let mut reads = 0;
     for _ in 0..100 {
         net.run(Duration::from_millis(5));
@@ -443,7 +446,37 @@ fn a_leader_does_not_read_its_hole_again_and_again() {
             reads += 1;
         }
     }
+    reads
+}
+
+/// Each failed read for a follower began the next one, and logged a warning, until the leader had stepped down.
+#[test]
+fn a_leader_does_not_read_its_hole_again_and_again() {
+    let (mut net, leader, _) = leader_with_a_hole();
+    let reads = run_reads(&mut net, leader);
     assert!(is_damaged(&mut net, leader) && reads < 20, "{reads} reads");
+}
+
+#[test]
+fn a_deposed_leader_with_a_hole_is_not_shown_as_the_leader() {
+    let (mut net, leader, follower) = leader_with_a_hole();
+    let mut status = NodeStatus::default();
+    let mut shown = |net: &mut Net| {
+        net.node(follower).publish(&mut status);
+        status.leaders.get(&GROUP).map(|(_, node)| node.as_u64())
+    };
+    run_reads(&mut net, leader);
+    assert_eq!(shown(&mut net), Some(leader));
+
+    net.loses = |frame| matches!(frame.content, FrameBody::Raft { .. });
+    let reply = AppendReply { term: Term::new(9), round: 0, outcome: AppendOutcome::Installing };
+    let content = FrameBody::Raft { message: Message::AppendReply(reply), entries: Vec::new() };
+    let frame = Frame { group: GROUP, from: NodeId::new(follower), to: NodeId::new(leader), content };
+    let now = net.now;
+    net.node(leader).receive(now, frame);
+    net.run(Duration::from_secs(3));
+
+    assert_eq!(shown(&mut net), None);
 }
 
 /// A snapshot holds the state, but not the entries. So a hole in a log that readers need is mended, although the

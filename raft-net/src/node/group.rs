@@ -376,10 +376,12 @@ impl Group {
         } else {
             host.led.remove(&self.id);
 
-            // A later term usually has a new leader at once. If not, this replica begins to campaign.
+            // A later term usually has a new leader at once. If not, this replica begins to campaign. With a hole it
+            // cannot, so no later change of its role would reveal that no one has won.
             let is_campaigning = matches!(role, RoleKind::PreCandidate | RoleKind::Candidate);
+            let may_be_leaderless = is_campaigning || self.is_stalled_by_hole && leader.is_none();
             let has_no_successor =
-                |(led, node): &(Term, NodeId)| *node == host.id && (*led == term || is_campaigning);
+                |(led, node): &(Term, NodeId)| *node == host.id && (*led == term || may_be_leaderless);
             if host.leaders.get(&self.id).is_some_and(has_no_successor) {
                 // No successor will announce itself, so tell the peers that the group has no leader.
                 host.leader_withdrew(self.id, term, host.id);
