@@ -99,7 +99,13 @@ impl LogMachine for MetadataMachine {
         })
     }
 
+    /// A broker with newer metadata notices a recovery by comparing log entries, whereas it would accept a snapshot.
+    /// So the log is kept until every broker has confirmed the recovery.
     fn snapshot(&self) -> Option<WriteState> {
+        if !self.state.last_recovery().unconfirmed.is_empty() {
+            return None;
+        }
+
         let state = self.state.clone();
         Some(Box::new(move |out| out.write_all(&state.encode())))
     }
@@ -187,7 +193,7 @@ mod tests {
 
     use super::*;
     use crate::state::{FeatureLevel, Response};
-    use crate::testing::{register, registration};
+    use crate::testing::{RECOVERY_TERM, recovered, register, registration};
 
     fn at(index: u64) -> LogId {
         LogId::new(Term::new(1), LogIndex::new(index))
@@ -253,6 +259,20 @@ mod tests {
         let raise = Command::RaiseLevel { to, managers: vec![manager] };
         assert!(machine.apply(at(2), &command(&raise)).is_err());
         assert_eq!((view.unreadable(), view.current()), (Some(LogIndex::new(2)), before));
+    }
+
+    #[test]
+    fn no_snapshot_replaces_the_log_until_every_broker_has_confirmed_a_recovery() {
+        let (mut machine, _view) = MetadataMachine::new();
+        machine.restore(&mut &recovered().encode()[..]).unwrap();
+
+        for id in 1..=3 {
+            assert!(machine.snapshot().is_none());
+
+            let confirm = Command::ConfirmRecovery { broker: registration(id).replica, term: RECOVERY_TERM };
+            machine.apply(LogId::new(RECOVERY_TERM, LogIndex::new(1_000 + id)), &command(&confirm)).unwrap();
+        }
+        assert!(machine.snapshot().is_some());
     }
 
     #[test]
