@@ -110,6 +110,7 @@ POINTS = {
     "backup-restores": "backup/test_incomplete_restores.py",
     "backup-undo": "backup/test_undo.py",
     "backup-status": "backup/test_status.py",
+    "disasters": "cuts/test_streams.py",
     "console": "console/test_cluster_pages.py",
     "console-data": "console/test_data_pages.py",
     "schemas": "schemas/test_registry.py",

@@ -127,7 +127,10 @@ class Client:
         return self.send(lambda: self.coordinator(arguments["TransactionalId"], TRANSACTION), api, version, **arguments)
 
     def _any(self) -> int:
-        return next(broker for broker in self._turn if self.cluster.brokers[broker].alive)
+        for broker in itertools.islice(self._turn, len(self.cluster.brokers)):
+            if self.cluster.brokers[broker].alive:
+                return broker
+        raise NotYet("no broker runs")
 
     def coordinator(self, key: str, kind: int = GROUP) -> int:
         if (kind, key) not in self._coordinators:

@@ -147,8 +147,9 @@ class TransactionalProducer:
         records = batch(pairs, time_ms, (self.id, self.epoch, 0), transactional=True)
         return self.client.produce(topic, partition, records, self.name)
 
-    def commit_offset(self, group: str, topic: str, offset: int, metadata: str = "") -> None:
-        topics = [{"Name": topic, "Partitions": [{"CommittedOffset": offset, "CommittedMetadata": metadata}]}]
+    def commit_offset(self, group: str, topic: str, offset: int, metadata: str = "", partition: int = 0) -> None:
+        position = {"PartitionIndex": partition, "CommittedOffset": offset, "CommittedMetadata": metadata}
+        topics = [{"Name": topic, "Partitions": [position]}]
         self.client.ask_group("TxnOffsetCommit", 5, GroupId=group, Topics=topics, **self._identity())
 
     def end(self, committed: bool) -> None:
