@@ -257,7 +257,7 @@ def restore_after_disaster(drill: Drill, is_hasty: bool = False) -> None:
     site = drill.new_cluster().start()
     site.wait_bucket()
     found = drill.restore(site, Request(lost.history, may_skip_input=is_hasty))
-    history = lost.history.restored(site.cluster_id(), found.bounds, now_ms())
+    history = lost.history.restored(site.cluster_id(), found.partitions, now_ms())
     history.journal = found.journal
     drill.live = Running(site, history, drill.luck)
 

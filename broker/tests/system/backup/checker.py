@@ -38,12 +38,12 @@ class Found:
     journal: Journal = field(default_factory=Journal)
 
     @property
+    def partitions(self) -> dict[Place, Partition]:
+        return {(name, number): it for name, topic in self.topics.items() for number, it in enumerate(topic)}
+
+    @property
     def bounds(self) -> dict[Place, tuple[int, int]]:
-        return {
-            (name, number): (partition.start, partition.end)
-            for name, partitions in self.topics.items()
-            for number, partition in enumerate(partitions)
-        }
+        return {place: (partition.start, partition.end) for place, partition in self.partitions.items()}
 
 
 def flaws(history: History, claim: Claim, found: Found) -> list[str]:
@@ -56,6 +56,7 @@ def flaws(history: History, claim: Claim, found: Found) -> list[str]:
         texts = _of_partition(history, place, partition, claim, point_ms)
         problems += [f"{place[0]}/{place[1]}: {text}" for text in texts]
 
+    problems += _of_transactions(history, found)
     if found.position is not None:
         problems += _of_group(history, claim, found)
     return problems
@@ -92,11 +93,12 @@ def _of_partition(history: History, place: Place, partition: Partition, claim: C
     # A restore of an earlier time undoes the deletions after that time.
     deletions = [it for it in history.deletions if it.place == place]
     latest_start = max((it.start for it in deletions if claim.at_ms is None or it.begun_ms < claim.at_ms), default=0)
+    # A transaction from after the recovery point may be left out, even if later plain records are restored.
     due = {
         offset: write
         for offset, write in writes.items()
         if offset >= latest_start and write.acknowledged_ms is not None
-        if offset < partition.end or write.acknowledged_ms < point_ms
+        if write.acknowledged_ms < point_ms or (offset < partition.end and not write.transaction)
     }
 
     if history.topics[place[0]].is_compacted:
@@ -123,6 +125,29 @@ def _of_table(writes: dict[int, Write], partition: Partition) -> Iterator[str]:
             yield f"the deleted key {key} is back"
         elif actual.get(key) != value:
             yield f"key {key} lacks its last value"
+
+
+def _of_transactions(history: History, found: Found) -> Iterator[str]:
+    """The transactions are whole, and those that are restored end with the one that has set the group's offset."""
+    kept = history.kept_records(found.partitions)
+    if torn := [name for name, records in kept.items() if any(records) and not all(records)]:
+        yield f"{len(torn)} transactions are torn, such as {torn[0]}"
+
+    order = [name for name in history.commits if name in kept]
+    restored = [name for name in order if any(kept[name])]
+    if restored != order[: len(restored)]:
+        yield f"transactions are left out, although the later {restored[-1]} is restored"
+
+    if found.position is None:
+        return
+    _, last = found.position
+    names = list(history.commits)
+    consumed = set(names[: names.index(last) + 1]) if last in names else set()
+
+    if repeated := [name for name in restored if name not in consumed]:
+        yield f"the group repeats the work of {len(repeated)} transactions, such as {repeated[0]}"
+    if skipped := [name for name in order if name in consumed and not any(kept[name])]:
+        yield f"the group skips the work of {len(skipped)} transactions that are left out, such as {skipped[0]}"
 
 
 def _of_group(history: History, claim: Claim, found: Found) -> Iterator[str]:

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field, replace
 
-from recovery.contents import Pair
+from recovery.contents import Pair, Partition
 from system.applications.journal import Journal
 
 # A topic and the number of a partition.
@@ -15,6 +15,8 @@ class Write:
 
     pair: Pair
     acknowledged_ms: int | None
+    # The name of the record's transaction in `History.commits`.
+    transaction: str | None = None
 
 
 @dataclass(frozen=True)
@@ -94,14 +96,29 @@ class History:
         }
         return child
 
-    def restored(self, cluster: str, bounds: dict[Place, tuple[int, int]], time_ms: int) -> "History":
-        """The history of a new cluster that has received these offsets from a restore, which ended at `time_ms`."""
-        child = self.fork({place: end for place, (_, end) in bounds.items()})
+    def restored(self, cluster: str, partitions: dict[Place, Partition], time_ms: int) -> "History":
+        """The history of a new cluster that has received these partitions from a restore, which ended at `time_ms`."""
+        child = self.fork({place: partition.end for place, partition in partitions.items()})
+        child._forget({name for name, kept in self.kept_records(partitions).items() if not all(kept)})
         child.cluster = cluster
         child.topics = {name: replace(topic, created_ms=time_ms) for name, topic in child.topics.items()}
-        child.deletions = [Deletion(place, start, 0, 0) for place, (start, _) in bounds.items()]
+        child.deletions = [Deletion(place, partition.start, 0, 0) for place, partition in partitions.items()]
         child.commits = {name: replace(commit, time_ms=time_ms) for name, commit in child.commits.items()}
         for writes in child.writes.values():
             for offset, write in writes.items():
                 writes[offset] = replace(write, acknowledged_ms=write.acknowledged_ms and time_ms)
         return child
+
+    def kept_records(self, partitions: dict[Place, Partition]) -> dict[str, list[bool]]:
+        """For each transaction, whether the partitions contain each of its records that was not deleted."""
+        kept: dict[str, list[bool]] = {}
+        for place, partition in partitions.items():
+            for offset, write in self.writes.get(place, {}).items():
+                if write.transaction and offset >= partition.start:
+                    kept.setdefault(write.transaction, []).append(offset in partition.records)
+        return kept
+
+    def _forget(self, transactions: set[str]) -> None:
+        self.commits = {name: commit for name, commit in self.commits.items() if name not in transactions}
+        for place, writes in self.writes.items():
+            self.writes[place] = {at: write for at, write in writes.items() if write.transaction not in transactions}

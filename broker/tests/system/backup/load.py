@@ -187,10 +187,10 @@ class Load:
                 return
 
             # If the commit fails, its outcome is unknown.
-            self._record(transaction.records, None)
+            self._record(transaction.records, None, transaction.name)
             self._history.commits[transaction.name] = transaction.commit
             self._teller.end(committed=True)
-            self._record(transaction.records, now_ms())
+            self._record(transaction.records, now_ms(), transaction.name)
         except Refused as error:
             self._replace_teller(error)
 
@@ -199,9 +199,9 @@ class Load:
         print(f"          the transactional producer is replaced after the errors {error.codes}", flush=True)
         self._teller = None
 
-    def _record(self, delivered: Delivered, acknowledged_ms: int | None) -> None:
+    def _record(self, delivered: Delivered, acknowledged_ms: int | None, transaction: str | None = None) -> None:
         for place, offset, pair in delivered:
-            self._history.writes[place][offset] = Write(pair, acknowledged_ms)
+            self._history.writes[place][offset] = Write(pair, acknowledged_ms, transaction)
 
 
 def _send(producer: Producer, records: list[tuple[Place, Pair]]) -> Delivered:

@@ -9,7 +9,6 @@ import os
 import random
 import signal
 import time
-from collections import Counter
 from collections.abc import Iterator
 
 import pytest
@@ -100,12 +99,13 @@ def test_a_restore_after_faults_reaches_the_recovery_point(stage, report):
     report.check("and repeat few", len(worker.log_since().splitlines()) < len(kept["jobs"]))
     bank = _bank(stage, here).start()
 
-    def unbooked() -> list[str]:
+    def flaws() -> list[str]:
         ledger = committed.read(here, "bank-ledger")
-        entries = Counter((account, *value.split()[:2]) for records in ledger.values() for _, account, value in records)
-        return [flaw for flaw in misbooked(kept["bank-transfers"], list(entries)) if ": 0 times" in flaw]
+        entries = [(account, *value.split()) for records in ledger.values() for _, account, value in records]
+        return misbooked(kept["bank-transfers"], entries)
 
-    until("the bank skips no transfer", lambda: not unbooked(), 2 * WITHIN, every=2)
+    until("the bank skips no transfer", lambda: ": 0 times" not in str(flaws()), 2 * WITHIN, every=2)
+    report.check_none("and books none twice", flaws())
     report.check("the bank goes on", bank.alive)
 
 

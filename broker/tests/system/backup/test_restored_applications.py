@@ -85,7 +85,12 @@ def test_purged_input_and_transactions(case: Case) -> None:
     said = case.restore(spare)
     case.same("the purged input is back", spare.values("input"), ["a", "b", "c", "after the trim"])
     case.same("the group reads it again", (spare.position("app", "input")[0], said["skipped-input"]), (1, []))
-    case.same("the topic with a late transaction is named", said["partial-transactions"], ["ledger"])
+    case.same("a late transaction is left out", (spare.values("ledger"), said["partial-transactions"]), ([], []))
+
+    lenient = case.spare()
+    said = case.restore(lenient, "--allow-partial-transactions")
+    case.same("on request, it is restored", lenient.values("ledger"), ["booked in ledger"])
+    case.same("and its topic is named", said["partial-transactions"], ["ledger"])
 
 
 def test_input_is_uploaded_before_a_trim(case: Case) -> None:

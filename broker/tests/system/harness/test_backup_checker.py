@@ -154,6 +154,45 @@ class DrillChecker(unittest.TestCase):
         self.assertEqual(len(self.flaws()), 2)
 
 
+class WholeTransactions(unittest.TestCase):
+    """Three transactions write to both partitions of the ledger. Only the first precedes the recovery point."""
+
+    def setUp(self) -> None:
+        times = {"a": 100, "b": 300, "c": 400}
+        writes = {offset: Write((None, name), times[name], name) for offset, name in enumerate(times)}
+        commits = {name: Commit(7, {}, time_ms) for name, time_ms in times.items()}
+        self.history = History(
+            topics={"ledger": Topic(0, 2)}, writes={LEDGER: writes, ("ledger", 1): dict(writes)}, commits=commits
+        )
+
+    def found(self, first: str, second: str, position: str) -> Found:
+        records = [{"abc".index(name): (None, name) for name in names} for names in (first, second)]
+        return Found({"ledger": [Partition(0, 3, it) for it in records]}, (7, position))
+
+    def flaws(self, first: str, second: str, position: str) -> str:
+        return "; ".join(flaws(self.history, Claim(250, 1_000), self.found(first, second, position)))
+
+    def test_only_transactions_after_the_recovery_point_may_be_left_out(self) -> None:
+        for names in ("a", "ab", "abc"):
+            self.assertEqual(self.flaws(names, names, names[-1]), "")
+        self.assertIn("1 acknowledged records are missing", self.flaws("", "", "a"))
+
+    def test_a_torn_transaction_is_found(self) -> None:
+        self.assertEqual(self.flaws("ab", "a", "b"), "1 transactions are torn, such as b")
+
+    def test_a_hole_is_found(self) -> None:
+        self.assertIn("although the later c is restored", self.flaws("ac", "ac", "c"))
+
+    def test_an_offset_that_disagrees_with_the_output_is_found(self) -> None:
+        self.assertIn("the group repeats the work of 1", self.flaws("ab", "ab", "a"))
+        self.assertIn("the group skips the work of 1", self.flaws("ab", "ab", "c"))
+
+    def test_a_restored_history_disowns_what_was_left_out(self) -> None:
+        self.history = self.history.restored("new", self.found("a", "a", "a").partitions, 200)
+        self.assertEqual(self.flaws("a", "a", "a"), "")
+        self.assertIn("aborted or of another history", self.flaws("ab", "ab", "a"))
+
+
 class TimelineCustody(unittest.TestCase):
     def test_each_change_of_a_sealed_timeline_is_found(self) -> None:
         with Stage("custody") as stage:

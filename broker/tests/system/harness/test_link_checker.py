@@ -3,7 +3,13 @@
 import copy
 import unittest
 
-from system.link.drill.checker import differences, differences_after_copy_back, repeated_work, skipped_work
+from system.link.drill.checker import (
+    differences,
+    differences_after_copy_back,
+    repeated_work,
+    skipped_work,
+    unconsumed_work,
+)
 from system.link.drill.names import BILLING, LEDGER, ORDERS, PIPELINE, TABLE
 from system.link.drill.snapshot import Partition, Position, Record, Snapshot, Topic
 
@@ -76,6 +82,12 @@ class LinkDrillChecker(unittest.TestCase):
         self.source.partition((LEDGER, 0)).records[3] = _record(b"b")
         self.assertIn(LEDGER, self.differing_after_copy_back())
         self.assertEqual(len(repeated_work(self.source)), 1)
+
+    def test_work_that_will_be_repeated_is_found(self) -> None:
+        self.assertEqual(unconsumed_work(self.destination), [])
+
+        self.destination.groups[PIPELINE][ORDERS, 0] = Position(1)
+        self.assertEqual(len(unconsumed_work(self.destination)), 1)
 
     def test_skipped_work_is_found(self) -> None:
         self.assertEqual(skipped_work(self.destination), [])

@@ -1,8 +1,9 @@
 """An operator moves a busy cluster into Flotilla again and again, with random mishaps before each move.
 
 After a promotion that reports no problem, an independent comparison finds both clusters equal. After a forced promotion
-a pipeline skips no work, and after `copy-back` the source has every record once. Once the operator has applied the
-remedies, the promotion must succeed, and `verify` must agree with the comparison.
+a pipeline skips no work, and with Flotilla as the source it repeats none. After `copy-back` the source has every record
+once. Once the operator has applied the remedies, the promotion must succeed, and `verify` must agree with the
+comparison.
 
 The source is Apache Kafka in one test, and Flotilla in the other, which also moves a queue with scheduled jobs.
 

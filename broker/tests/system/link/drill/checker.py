@@ -68,6 +68,15 @@ def skipped_work(cluster: Snapshot) -> list[str]:
     return [f"{len(skipped)} orders before offset {position} have no result: {skipped[:3]}"] if skipped else []
 
 
+def unconsumed_work(cluster: Snapshot) -> list[str]:
+    """The orders that the pipeline will read again, although the ledger has their results."""
+    position = cluster.groups[PIPELINE].get((ORDERS, 0), Position(0)).offset
+    booked = _bookings(cluster)
+    orders = cluster.partition((ORDERS, 0)).records
+    again = [offset for offset, order in orders.items() if offset >= position and booked[order.value]]
+    return [f"{len(again)} orders from offset {position} on have a result: {again[:3]}"] if again else []
+
+
 def repeated_work(cluster: Snapshot) -> list[str]:
     return [f"{order!r} is booked {count} times" for order, count in _bookings(cluster).items() if count > 1]
 

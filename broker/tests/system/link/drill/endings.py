@@ -70,6 +70,12 @@ def force(drill: Drill) -> None:
     skipped = checker.skipped_work(destination)
     drill.report.require(law, destination.groups[PIPELINE] and not skipped, "; ".join(skipped))
 
+    # Together with the check above, this shows that each transaction is whole. Apache Kafka offers no cut.
+    if not drill.kafka:
+        drill.report.check_none("and the pipeline will repeat no work", checker.unconsumed_work(destination))
+    is_warned = "a transaction may have been copied to only some" in done.stderr
+    drill.report.check("only a copy of Apache Kafka may have partial transactions", is_warned == bool(drill.kafka))
+
     drill.remedies[END_TRANSACTION]()
     drill.halt()
     drill.applications.check(drill.destination, drill.recovery_point_ms)
