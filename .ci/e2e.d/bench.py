@@ -19,6 +19,7 @@ sys.dont_write_bytecode = True
 import bench_at_scale  # noqa: E402
 import bench_bucket  # noqa: E402
 import bench_compaction  # noqa: E402
+import bench_cuts  # noqa: E402
 import bench_jobs  # noqa: E402
 import bench_links  # noqa: E402
 import bench_moves  # noqa: E402
@@ -67,7 +68,7 @@ def main():
         prog=".ci/bench", description=__doc__, epilog=bench_at_scale.HELP, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     words.add_argument("--no-build", action="store_true", help="use the programs that are already built")
-    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka, --floor, --transactions or --queue 4; with --sustained 60; with --against 0.25; with --at-scale, --scheduled or --sqs 2; with --network 8)")
+    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka, --floor, --transactions, --cuts or --queue 4; with --sustained 60; with --against 0.25; with --at-scale, --scheduled or --sqs 2; with --network 8)")
     words.add_argument("--partitions", type=int, default=6, help="of the topic for throughput (default: 6)")
     words.add_argument("--failovers", type=int, default=5, help="how often a leader is killed (default: 5)")
     words.add_argument(
@@ -99,6 +100,9 @@ def main():
         "--transactions", type=int, metavar="N", help="only measure transactions, in N rounds; needs Java and Maven"
     )
     words.add_argument(
+        "--cuts", type=int, metavar="N", help="only measure transactions with a backup and a link, beside --baseline, in N rounds; needs Java and Maven"
+    )
+    words.add_argument(
         "--queue", type=int, metavar="N", help="only measure share groups beside Apache Kafka and RabbitMQ, in N rounds; needs Go, Java and Maven"
     )
     words.add_argument(
@@ -114,7 +118,7 @@ def main():
     choices = "; ".join(f"with --{option}: {', '.join(parts)}" for option, parts in PARTS.items())
     words.add_argument("--parts", nargs="+", metavar="PART", help=f"what to measure (default: all); {choices}")
     words.add_argument("--at-scale", type=int, metavar="N", help="only measure the loads of a large deployment, in N rounds; see below")
-    words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start, --topics, --jobs, --scheduled or --at-scale: also measure the program flotilla in DIR")
+    words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start, --topics, --jobs, --scheduled, --cuts or --at-scale: also measure the program flotilla in DIR")
     words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
     words.add_argument(
         "--network", type=int, metavar="N", help="only produce over limited links, beside Apache Kafka and plain TCP, in N rounds; needs root, Java and Maven"
@@ -133,7 +137,7 @@ def main():
     words.add_argument("--http", type=int, metavar="N", help="only compare producing over HTTP with the Kafka port, in N rounds")
     words.add_argument("--tls", type=int, metavar="N", help="only measure what encryption costs, in N rounds")
     words.add_argument(
-        "--warm", type=float, default=60, metavar="S", help="with --kafka, --sustained, --queue, --sqs, --network or --at-scale: the longest warm-up of Kafka or ElasticMQ under one load (default: 60)"
+        "--warm", type=float, default=60, metavar="S", help="with --kafka, --sustained, --queue, --sqs, --network or --at-scale: the longest warm-up of Kafka or ElasticMQ under one load (default: 60); with --cuts: a limit for the warm-up of 10 s"
     )
     words.add_argument(
         "--against", nargs=2, metavar=("DIR", "ROUNDS"), help="only compare the CPU per record, the rate, the memory and the failover with those of the programs in DIR"
@@ -145,9 +149,11 @@ def main():
         words.error(f"{given.against[0]} lacks the program broker or manager")
     if (given.network or given.moves) and (os.geteuid() != 0 or not shutil.which("tc")):
         words.error("--network and --moves need root, and the program tc from iproute2")
-    accepts_baseline = given.kafka or given.floor or given.start or given.topics or given.jobs or given.scheduled or given.at_scale
+    accepts_baseline = given.kafka or given.floor or given.start or given.topics or given.jobs or given.scheduled or given.cuts or given.at_scale
+    if given.cuts and not given.baseline:
+        words.error("--cuts needs --baseline")
     if given.baseline and not (accepts_baseline and shutil.which("flotilla", path=given.baseline)):
-        words.error("--baseline needs --kafka, --floor, --start, --topics, --jobs, --scheduled or --at-scale, and a directory with the program flotilla")
+        words.error("--baseline needs --kafka, --floor, --start, --topics, --jobs, --scheduled, --cuts or --at-scale, and a directory with the program flotilla")
     known_parts = next((parts for option, parts in PARTS.items() if getattr(given, option.replace("-", "_"))), ())
     if given.parts and not known_parts:
         words.error(f"--parts needs one of --{', --'.join(PARTS)}")
@@ -155,7 +161,7 @@ def main():
     if unknown := [part for part in given.parts if part not in known_parts]:
         words.error(f"there is no part {unknown[0]}; choose from {', '.join(known_parts)}")
     given.seconds = given.seconds or (
-        4 if given.kafka or given.floor or given.transactions or given.queue else 60 if given.sustained else 0.25 if given.against else 2 if given.at_scale or given.scheduled or given.sqs else 8 if given.network else 10
+        4 if given.kafka or given.floor or given.transactions or given.cuts or given.queue else 60 if given.sustained else 0.25 if given.against else 2 if given.at_scale or given.scheduled or given.sqs else 8 if given.network else 10
     )
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped by SIGTERM"))
 
@@ -201,6 +207,8 @@ def main():
         return print(sustained.measure(given.seconds, given.sustained, given.warm))
     if given.transactions:
         return print(bench_transactions.measure(given.seconds, given.transactions))
+    if given.cuts:
+        return print(bench_cuts.measure(given.seconds, given.cuts, given.warm, given.baseline))
     if given.against:
         return print(against.measure(given.against[0], int(given.against[1]), given.seconds, given.parts))
     if given.slow_disk:

@@ -73,9 +73,9 @@ class Link:
         return int(until(f"{topic} is copied", compare, WITHIN, every=0.3, ignoring=(*NOT_YET, KafkaException))[0])
 
 
-def read(bootstrap: str, topic: str) -> list[tuple[Any, ...]]:
-    """The committed records with all their fields, and the bounds of each partition."""
-    with closing(consumer(bootstrap, {"isolation.level": "read_committed", "fetch.wait.max.ms": 50})) as reader:
+def read(bootstrap: str, topic: str, isolation: str = "read_committed") -> list[tuple[Any, ...]]:
+    """The records with all their fields, and the bounds of each partition."""
+    with closing(consumer(bootstrap, {"isolation.level": isolation, "fetch.wait.max.ms": 50})) as reader:
         unread = set(reader.list_topics(topic, 10).topics[topic].partitions)
         found: list[tuple[Any, ...]] = [
             (number, -1, reader.get_watermark_offsets(TopicPartition(topic, number), 10)) for number in unread

@@ -3,6 +3,7 @@
 import re
 import subprocess
 import sys
+from dataclasses import dataclass
 
 import flow
 from beside_kafka import spread
@@ -18,16 +19,26 @@ RECORDS, PARTITIONS = 10, 3
 WARM_UP_SECONDS = {16: 15, 1: 3}
 
 
+@dataclass(frozen=True)
+class Commits:
+    count: int
+    seconds: float
+    p99_ms: float
+
+
 class Client:
-    def __init__(self, stage: Stage, libraries: str) -> None:
+    def __init__(self, stage: Stage) -> None:
+        libraries = classpath("clients/java")
+        if not libraries:
+            sys.exit("missing: java or mvn\nHint: apt-get install default-jre-headless maven")
+
         classes = compiled(libraries, SOURCE, stage.dir / "classes")
         argv = ["java", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", classes, "Commits"]
         self._process = stage.process("commits", argv, stdin=subprocess.PIPE).start()
 
-    def run(self, one: Side, topic: flow.Topic, seconds: float, producers: int) -> flow.Load:
-        """The `records` of the result are commits."""
+    def run(self, bootstrap: str, topic: str, seconds: float, producers: int) -> Commits:
         process, position = self._process, self._process.log_size()
-        process.child.stdin.write(f"{one.bootstrap} {topic.name} {seconds} {producers}\n".encode())
+        process.child.stdin.write(f"{bootstrap} {topic} {seconds} {producers}\n".encode())
         process.child.stdin.flush()
 
         def answer() -> re.Match[str] | None:
@@ -35,8 +46,8 @@ class Client:
                 raise RuntimeError(f"the client has failed: {process.log_since(position)[-2000:]}")
             return re.search(r"(?m)^done (.*)\n", process.log_since(position))
 
-        commits, lasted = until("the client answers", answer, seconds + WITHIN)[1].split()
-        return flow.Load(int(commits), float(lasted), [])
+        count, lasted, p99 = until("the client answers", answer, seconds + WITHIN)[1].split()
+        return Commits(int(count), float(lasted), 1000 * float(p99))
 
 
 class Transact(loads.Load):
@@ -46,19 +57,16 @@ class Transact(loads.Load):
         self._producers = producers
 
     def _run(self, seconds: float) -> flow.Load:
-        return self._client.run(self.side, self.topic, seconds, self._producers)
+        commits = self._client.run(self.side.bootstrap, self.topic.name, seconds, self._producers)
+        return flow.Load(commits.count, commits.seconds, [])
 
 
 def measure(seconds: float, rounds: int) -> str:
     """Returns a table of medians, with the least and the most in brackets."""
-    libraries = classpath("clients/java")
-    if not libraries:
-        sys.exit("missing: java or mvn\nHint: apt-get install default-jre-headless maven")
-
     lines = ["| producers | commits/s | us of the servers' CPU for each commit |", "|---|---|---|"]
     with Stage("bench") as stage, Stage("bench-clients") as clients:
+        client = Client(clients)
         ours = side.flotilla("Flotilla", stage)
-        client = Client(clients, libraries)
 
         for producers, warm_up_seconds in WARM_UP_SECONDS.items():
             load = Transact(ours, client, producers)

@@ -40,6 +40,7 @@ class Site:
         size: int = 1,
         interval: str = "1s",
         configs: dict[str, object] | None = None,
+        program: Path | None = None,
     ) -> None:
         self.stage = stage
         self.bucket = bucket
@@ -49,8 +50,9 @@ class Site:
 
         # Cluster configs are passed as variables, which a release that does not know them ignores.
         variables = {f"FLOTILLA_{key.upper().replace('.', '_')}": str(value) for key, value in (configs or {}).items()}
+        options = {"env": STRICT | variables, "program": program}
         self._members = {
-            node: Node(stage, "--id", node, name=f"{name}-{node}", data=self.data(node), env=STRICT | variables)
+            node: Node(stage, "--id", node, name=f"{name}-{node}", data=self.data(node), **options)
             for node in range(1, size + 1)
         }
         self.nodes = {node: member.process for node, member in self._members.items()}

@@ -3,11 +3,12 @@ import java.io.InputStreamReader;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Queue;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
-import java.util.concurrent.atomic.AtomicInteger;
 
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -17,7 +18,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  * Commits transactions of 10 records of 1 KiB over 3 partitions, with Apache Kafka's own client and its defaults.
  *
  * <p>Each line of the input is a command: BOOTSTRAP TOPIC SECONDS PRODUCERS. Each producer has a thread, and is kept for
- * the next command. The answer is a line "done COMMITS SECONDS".
+ * the next command. The answer is a line "done COMMITS SECONDS P99", with the p99 of commitTransaction in seconds.
  */
 public class Commits {
     private static final int RECORDS = 10;
@@ -30,7 +31,7 @@ public class Commits {
     private final String topic;
     private final double seconds;
     private final int producers;
-    private final AtomicInteger commits = new AtomicInteger();
+    private final Queue<Double> latencies = new ConcurrentLinkedQueue<>();
 
     private Commits(List<String> words) {
         bootstrap = words.get(0);
@@ -44,7 +45,8 @@ public class Commits {
             for (String line = input.readLine(); line != null; line = input.readLine()) {
                 Commits run = new Commits(List.of(line.split(" ")));
                 double lasted = run.commit();
-                System.out.println("done " + run.commits + " " + lasted);
+                List<Double> sorted = run.latencies.stream().sorted().toList();
+                System.out.println("done " + sorted.size() + " " + lasted + " " + sorted.get(sorted.size() * 99 / 100));
             }
         } catch (Exception error) {
             error.printStackTrace();
@@ -65,8 +67,9 @@ public class Commits {
             loops.add(THREADS.submit(() -> {
                 do {
                     send(producer);
+                    long sent = System.nanoTime();
                     producer.commitTransaction();
-                    commits.incrementAndGet();
+                    latencies.add(since(sent));
                 } while (since(begin) < seconds);
             }));
         }
