@@ -199,15 +199,20 @@ impl CopyCuts {
 
     /// Ends the cuts without hiding anything, unless a promotion has already hidden transactions.
     pub(crate) fn keep_all(&mut self) {
-        if !matches!(self.stage, Stage::Ended | Stage::Kept) {
+        if self.is_open() {
             *self = Self { stage: Stage::Kept, ..Self::default() };
         }
+    }
+
+    /// Whether the copy still follows cuts, or waits for a promotion to choose one.
+    pub fn is_open(&self) -> bool {
+        matches!(self.stage, Stage::Following | Stage::Frozen)
     }
 
     /// Notes a copied step with transactional batches.
     pub(crate) fn note_span(&mut self, span: Span) {
         let stable = self.confirmed.as_ref().map_or(Offset::ZERO, |cut| cut.records.stable());
-        if matches!(self.stage, Stage::Ended | Stage::Kept) || span.transactions_end <= stable {
+        if !self.is_open() || span.transactions_end <= stable {
             return;
         }
 
@@ -286,13 +291,18 @@ impl CopyCuts {
 pub struct CutStatus {
     /// The high watermark.
     pub end: Offset,
-    /// The cleaner may have removed a record before this offset, in favour of another one before it.
+    /// The cleaner may have removed a record before this offset, in favour of a transactional record before it.
     pub cleaned_end: Offset,
     /// `None` unless the partition is a copy that has received a [`CutCommand`].
     pub cuts: Option<CopyCuts>,
 }
 
 impl CutStatus {
+    /// Whether the cleaner may have removed a value of a cut in favour of a value that the cut excludes.
+    pub fn has_cleaned_beyond(&self, cut: &PartitionCut) -> bool {
+        self.cleaned_end > cut.stable()
+    }
+
     /// The age of the confirmed cut in milliseconds, at this time since 1970. 0 if the cut contains all copied
     /// transactions.
     pub fn age_ms(&self, now_ms: i64) -> u64 {

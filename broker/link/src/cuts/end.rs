@@ -32,8 +32,10 @@ pub(crate) async fn keep_all(destination: &Client, copies: Vec<Copy>) -> Result<
     let partitions: Vec<_> = copies.iter().map(|(at, _)| at.clone()).collect();
     let statuses = destination.cut_statuses(&partitions).await.known;
 
-    let with_cuts = copies.into_iter().filter(|(at, _)| statuses.get(at).is_some_and(|it| it.cuts.is_some()));
-    send(destination, &RETRY, with_cuts.map(|copy| (copy, CutCommand::KeepAll)).collect()).await
+    let is_open =
+        |at: &TopicPartition| statuses.get(at).and_then(|it| it.cuts.as_ref()).is_some_and(CopyCuts::is_open);
+    let open = copies.into_iter().filter(|(at, _)| is_open(at));
+    send(destination, &RETRY, open.map(|copy| (copy, CutCommand::KeepAll)).collect()).await
 }
 
 /// Hides the transactions beyond the newest complete cut, and moves the transactional groups to that cut. All topics

@@ -1,7 +1,7 @@
 //! Takes cuts at the source while the copies contain unstable transactions, and stores each cut that all copies have
 //! reached.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ struct Pending {
     /// Each chosen partition, with the id of its topic at the source.
     parts: BTreeMap<TopicPartition, (Uuid, CopyCut)>,
     /// The partitions whose copies have not reached the cut.
-    behind: Vec<TopicPartition>,
+    behind: BTreeSet<TopicPartition>,
 }
 
 #[derive(Default)]
@@ -114,44 +114,39 @@ impl Follower {
 
     /// Removes the newest cut that all copies have reached, and all older cuts.
     async fn take_reached(&mut self, link: &Link, diff: &TopicDiff, copies: &Statuses) -> Option<Pending> {
-        let has_reached = |at: &TopicPartition, (id, part): &(Uuid, CopyCut)| {
-            let is_linked = diff.linked.get(&at.0).is_some_and(|pair| pair.source.id == *id);
-            let is_empty = part.records.end == Offset::ZERO && part.offsets.is_empty();
-            let end = copies.get(at).filter(|_| is_linked).map(|copy| copy.end);
-
-            diff.is_left_out(&at.0) || end >= Some(part.records.end) || is_empty && !is_linked
-        };
+        let is_compacted = |name: &str| diff.linked.get(name).is_some_and(|pair| pair.source.is_compacted());
+        let arrived = self.pending.iter().flat_map(|cut| cut.arrived(diff, copies));
+        let compacted: BTreeSet<_> = arrived.filter(|(name, _)| is_compacted(name)).cloned().collect();
 
         // This is read after the copies, so the cleaner had come at most this far when a copy fetched its records.
-        let is_compacted =
-            |at: &TopicPartition| diff.linked.get(&at.0).is_some_and(|it| it.source.is_compacted());
-        let mut compacted: Vec<TopicPartition> = Vec::new();
-        for cut in &self.pending {
-            let arrived = cut.behind.iter().filter(|at| is_compacted(at) && has_reached(at, &cut.parts[*at]));
-            compacted.extend(arrived.filter(|at| !is_current(copies, at, &cut.parts[*at].1)).cloned());
-        }
-        compacted.sort_unstable();
-        compacted.dedup();
-        let sources = link.source.cut_statuses(&compacted).await.known;
+        let sources = link.source.cut_statuses(&Vec::from_iter(compacted)).await.known;
 
-        self.pending.retain_mut(|Pending { parts, behind, .. }| {
-            let mut is_overtaken = false;
-            behind.retain(|at| {
-                let part = &parts[at];
-                if !has_reached(at, part) || compacted.binary_search(at).is_err() {
-                    return !has_reached(at, part);
-                }
-
-                // The cleaner may have removed a value of the cut in favour of a value that a promotion would hide.
-                let Some(source) = sources.get(at) else { return true };
-                is_overtaken |= source.cleaned_end > part.1.records.stable();
-                false
-            });
-            !is_overtaken
+        self.pending.retain_mut(|cut| {
+            let is_known = |at: &&TopicPartition| !is_compacted(&at.0) || sources.contains_key(*at);
+            let arrived: Vec<_> = cut.arrived(diff, copies).filter(is_known).cloned().collect();
+            arrived.iter().all(|at| {
+                cut.behind.remove(at);
+                sources.get(at).is_none_or(|source| !source.has_cleaned_beyond(&cut.parts[at].1.records))
+            })
         });
 
         let newest = self.pending.iter().rposition(|cut| cut.behind.is_empty())?;
         self.pending.drain(..=newest).next_back()
+    }
+}
+
+impl Pending {
+    /// The partitions that were behind, and whose copies have now reached the cut or need not do so.
+    fn arrived(&self, diff: &TopicDiff, copies: &Statuses) -> impl Iterator<Item = &TopicPartition> {
+        self.behind.iter().filter(|at| {
+            let (id, part) = &self.parts[*at];
+            match diff.linked.get(&at.0).filter(|pair| pair.source.id == *id) {
+                Some(_) => copies.get(*at).is_some_and(|copy| copy.end >= part.records.end),
+                None => {
+                    diff.is_left_out(&at.0) || part.records.end == Offset::ZERO && part.offsets.is_empty()
+                }
+            }
+        })
     }
 }
 
@@ -164,6 +159,11 @@ fn is_current(copies: &Statuses, at: &TopicPartition, part: &CopyCut) -> bool {
 }
 
 async fn take(link: &Link, diff: &TopicDiff) -> Result<Pending, String> {
+    // A cut does not list a topic that is hidden from the link, although the topic may have a part of a transaction.
+    if let Some(name) = diff.denied.keys().next() {
+        return Err(format!("the link's user is not authorized to describe topic '{name}'"));
+    }
+
     let readable = diff.linked.keys().next().ok_or("no topic is linked")?;
     let taken_at = Instant::now();
     let time_ms = now_ms();
@@ -187,10 +187,6 @@ async fn take(link: &Link, diff: &TopicDiff) -> Result<Pending, String> {
         }
     }
 
-    // The cut does not list a topic that is hidden from the link, although the topic may have a part of a transaction.
-    if let Some(name) = diff.denied.keys().next() {
-        return Err(format!("the link's user is not authorized to describe topic '{name}'"));
-    }
     Ok(Pending { id: cut.id, taken_at, behind: parts.keys().cloned().collect(), parts })
 }
 

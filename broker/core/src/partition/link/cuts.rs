@@ -34,7 +34,8 @@ impl PartitionState {
     /// What a link needs to know to store a cut.
     pub fn cut_status(&self) -> CutStatus {
         let (end, cuts) = self.with(|inner| (inner.end, inner.sections.cuts.clone()));
-        CutStatus { end, cleaned_end: self.tiers(|tiers| tiers.cleaned_end()), cuts }
+        let cleaned_end = self.tiers(|tiers| tiers.has_transactions().then(|| tiers.cleaned_end()));
+        CutStatus { end, cleaned_end: cleaned_end.unwrap_or_default(), cuts }
     }
 
     /// Applies a command. Returns whether the copy has accepted it.
