@@ -37,7 +37,7 @@ pub enum OffsetSpec {
     Time(i64),
     /// The last one from which on the partition has this many bytes. Only Flotilla knows it.
     KeepingBytes(u64),
-    /// The last stable offset, with the state of the partition's link: see [`Client::link_states`].
+    /// The end, with the state of the partition's link: see [`Client::link_states`].
     Link,
     /// The end, with the cuts of the partition: see [`Client::cut_statuses`].
     Cuts,
@@ -201,14 +201,8 @@ impl Client {
 
     /// How far a link has come in each of these partitions. `None` for one to which no link has written.
     pub async fn link_states(&self, partitions: &[TopicPartition]) -> Found<Option<LinkState>> {
-        self.stable_link_states(partitions).await.map(|(state, _)| *state)
-    }
-
-    /// The same, each with the last stable offset of the partition.
-    pub async fn stable_link_states(&self, partitions: &[TopicPartition]) -> Found<(Option<LinkState>, i64)> {
-        let state =
-            |answer: &Answer| serde_json::from_slice(answer.unknown_tagged_fields.get(&LINK_TAG)?).ok();
-        self.answers(partitions, OffsetSpec::Link).await.map(|answer| (state(answer), answer.offset))
+        let answers = self.answers(partitions, OffsetSpec::Link).await;
+        answers.map(|answer| serde_json::from_slice(answer.unknown_tagged_fields.get(&LINK_TAG)?).ok())
     }
 
     /// The cuts of each of these partitions. A broker that knows no cuts reports the default.
@@ -372,7 +366,7 @@ impl Client {
         });
         ListOffsetsRequest::default()
             .with_replica_id(if self.allows_stale_offsets { DEBUGGING } else { CONSUMER })
-            .with_isolation_level(matches!(spec, OffsetSpec::LastStable | OffsetSpec::Link).into())
+            .with_isolation_level((spec == OffsetSpec::LastStable).into())
             .with_topics(topics.collect())
     }
 }

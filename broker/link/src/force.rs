@@ -56,10 +56,12 @@ pub async fn force_promote(
             format!("the link reported: {problem}"),
         ))]);
     }
+
+    let ending =
+        end_transactions(destination, &status, allows_partial_transactions).await.map_err(Error::NoCut)?;
+    let active_groups = ending.move_groups(destination).await.map_err(Error::NoCut)?;
+    report.warnings.extend(transaction_warnings(&ending, &active_groups));
     if !status.topics.is_empty() {
-        let ending = end_transactions(destination, &status, allows_partial_transactions).await;
-        let ending = ending.map_err(Error::NoCut)?;
-        report.warnings.extend(transaction_warnings(&ending));
         report.warnings.push(general_warning(&report, &ending));
         report.warnings.extend(separate_links(destination, &status).await?);
         report.warnings.extend(queue_warnings(destination, &status).await);
@@ -72,6 +74,8 @@ pub async fn force_promote(
     unlink(destination, &status.topics.iter().map(forced).collect::<Vec<_>>())
         .await
         .map_err(Error::Destination)?;
+    // A running link may have committed an older offset meanwhile.
+    ending.move_groups(destination).await.map_err(Error::Destination)?;
     Ok(Promotion { topics: status.topics.into_iter().map(|topic| topic.name).collect(), report })
 }
 
@@ -81,23 +85,21 @@ async fn end_transactions(
     status: &Status,
     allows_partial: bool,
 ) -> Result<Ending, broker_client::Error> {
+    let mut ending = Ending::default();
     if allows_partial {
         keep_all(destination, status.topics.iter().flat_map(TopicStatus::copies).collect()).await?;
-        return Ok(Ending { may_be_partial: true, ..Ending::default() });
+        ending.may_be_partial = true;
+        return Ok(ending);
     }
 
-    let mut all = Ending::default();
     for source in status.topics.iter().map(|topic| &topic.source).collect::<BTreeSet<_>>() {
         let topics: Vec<_> = status.topics.iter().filter(|topic| topic.source == *source).collect();
-        let ending = end_at_cut(destination, &topics).await?;
-        all.may_be_partial |= ending.may_be_partial;
-        all.shortened.extend(ending.shortened);
-        all.active_groups.extend(ending.active_groups);
+        end_at_cut(destination, &topics, &mut ending).await?;
     }
-    Ok(all)
+    Ok(ending)
 }
 
-fn transaction_warnings(ending: &Ending) -> Vec<String> {
+fn transaction_warnings(ending: &Ending, active_groups: &[String]) -> Vec<String> {
     let mut warnings = Vec::new();
     if !ending.shortened.is_empty() {
         let topics = named(&Vec::from_iter(ending.shortened.iter().cloned()), "topic");
@@ -105,8 +107,8 @@ fn transaction_warnings(ending: &Ending) -> Vec<String> {
             "the transactions after the newest cut are left out of {topics}, so that each is whole"
         ));
     }
-    if !ending.active_groups.is_empty() {
-        let groups = named(&ending.active_groups, "group");
+    if !active_groups.is_empty() {
+        let groups = named(active_groups, "group");
         warnings.push(format!(
             "the offsets of {groups} could not be moved to the cut, because of members in the destination cluster. An \
              exactly-once program may repeat work"

@@ -212,6 +212,7 @@ impl CopyCuts {
     /// Notes a copied step with transactional batches.
     pub(crate) fn note_span(&mut self, span: Span) {
         let stable = self.confirmed.as_ref().map_or(Offset::ZERO, |cut| cut.records.stable());
+        self.has_hidden |= self.stage == Stage::Ended && span.transactions_end > stable;
         if !self.is_open() || span.transactions_end <= stable {
             return;
         }
@@ -298,6 +299,13 @@ pub struct CutStatus {
 }
 
 impl CutStatus {
+    /// No promotion will hide a record before this offset. `None` once a forced promotion has begun.
+    pub fn stable_end(&self) -> Option<Offset> {
+        let Some(cuts) = &self.cuts else { return Some(self.end) };
+        matches!(cuts.stage, Stage::Following | Stage::Kept)
+            .then(|| cuts.first_unstable().unwrap_or(self.end))
+    }
+
     /// Whether the cleaner may have removed a value of a cut in favour of a value that the cut excludes.
     pub fn has_cleaned_beyond(&self, cut: &PartitionCut) -> bool {
         self.cleaned_end > cut.stable()

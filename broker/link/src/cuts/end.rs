@@ -23,8 +23,22 @@ pub(crate) struct Ending {
     pub(crate) may_be_partial: bool,
     /// The topics whose later transactions are hidden.
     pub(crate) shortened: BTreeSet<String>,
-    /// The groups that keep their own offsets, because they have members in the destination.
-    pub(crate) active_groups: Vec<String>,
+    /// The offsets of the transactional groups at the cut.
+    offsets: BTreeMap<String, BTreeMap<TopicPartition, Position>>,
+}
+
+impl Ending {
+    /// Moves the transactional groups to the cut. Returns the groups that refuse, because they have members.
+    pub(crate) async fn move_groups(&self, destination: &Client) -> Result<Vec<String>, Error> {
+        let mut active = Vec::new();
+        for (group, positions) in &self.offsets {
+            match RETRY.run_idempotent(|| advance(destination, group, positions)).await {
+                Err(error) if has_moved(&error) => active.push(group.clone()),
+                outcome => outcome?,
+            }
+        }
+        Ok(active)
+    }
 }
 
 /// Makes all transactions of these copies stable.
@@ -38,17 +52,21 @@ pub(crate) async fn keep_all(destination: &Client, copies: Vec<Copy>) -> Result<
     send(destination, &RETRY, open.map(|copy| (copy, CutCommand::KeepAll)).collect()).await
 }
 
-/// Hides the transactions beyond the newest complete cut, and moves the transactional groups to that cut. All topics
-/// must have the same source.
-pub(crate) async fn end_at_cut(destination: &Client, topics: &[&TopicStatus]) -> Result<Ending, Error> {
+/// Hides the transactions beyond the newest complete cut, and adds the result to `ending`. All topics must have the
+/// same source.
+pub(crate) async fn end_at_cut(
+    destination: &Client,
+    topics: &[&TopicStatus],
+    ending: &mut Ending,
+) -> Result<(), Error> {
     let mut copies: Vec<Copy> = topics.iter().flat_map(|topic| topic.copies()).collect();
     let found = destination.cut_statuses(&partitions_of(&copies)).await.known;
     if found.values().all(|status| status.cuts.is_none()) {
-        return Ok(Ending { may_be_partial: true, ..Ending::default() });
+        ending.may_be_partial = true;
+        return Ok(());
     }
 
     // A copy without a leader may have the only confirmation of the newest cut, unless the source has no transactions.
-    let mut ending = Ending::default();
     if found.len() < copies.len() && !found.values().any(has_transactions) {
         copies.retain(|(at, _)| found.contains_key(at));
         ending.may_be_partial = true;
@@ -59,7 +77,6 @@ pub(crate) async fn end_at_cut(destination: &Client, topics: &[&TopicStatus]) ->
     let all = frozen.values().filter_map(|status| status.cuts.as_ref());
 
     let mut commands = Vec::new();
-    let mut offsets: BTreeMap<&str, BTreeMap<TopicPartition, Position>> = BTreeMap::new();
     for (at, id) in copies {
         let status = &frozen[&at];
         let Some((cuts, cut)) = status.cuts.as_ref().and_then(|cuts| Some((cuts, cuts.choose(all.clone())?)))
@@ -76,19 +93,11 @@ pub(crate) async fn end_at_cut(destination: &Client, topics: &[&TopicStatus]) ->
                 leader_epoch: LINK_EPOCH,
                 metadata: it.metadata.clone(),
             };
-            offsets.entry(&it.group).or_default().insert(at.clone(), position);
+            ending.offsets.entry(it.group.clone()).or_default().insert(at.clone(), position);
         }
         commands.push(((at, id), CutCommand::EndAt(cut.id)));
     }
-    send(destination, &RETRY, commands).await?;
-
-    for (group, positions) in offsets {
-        match RETRY.run_idempotent(|| advance(destination, group, &positions)).await {
-            Err(error) if has_moved(&error) => ending.active_groups.push(group.to_owned()),
-            outcome => outcome?,
-        }
-    }
-    Ok(ending)
+    send(destination, &RETRY, commands).await
 }
 
 fn partitions_of(copies: &[Copy]) -> Vec<TopicPartition> {

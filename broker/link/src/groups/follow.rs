@@ -89,12 +89,18 @@ impl Link {
         self.source.offsets(&all, OffsetSpec::End).await.complete()
     }
 
+    /// The stable records of each copy. A copy that is being promoted is left out, so that no position passes its cut.
     async fn copied(&self, diff: &TopicDiff) -> BTreeMap<TopicPartition, Destination> {
-        let states =
-            self.destination.with_stale_offsets().stable_link_states(&diff.linked_partitions()).await.known;
-        let copies = states.into_iter().filter_map(|(partition, (state, stable))| {
-            let end = state?.end.as_i64().min(stable);
-            Some((partition, Destination { start: state?.start.as_i64(), end, is_promoted: false }))
+        let client = self.destination.with_stale_offsets();
+        let partitions = diff.linked_partitions();
+        let states = client.link_states(&partitions).await.known;
+        let cuts = client.cut_statuses(if diff.has_cuts { &partitions } else { &[] }).await.known;
+
+        let copies = states.into_iter().filter_map(|(partition, state)| {
+            let state = state?;
+            let stable = if diff.has_cuts { cuts.get(&partition)?.stable_end()? } else { state.end };
+            let end = state.end.min(stable).as_i64();
+            Some((partition, Destination { start: state.start.as_i64(), end, is_promoted: false }))
         });
         copies.collect()
     }
