@@ -182,15 +182,15 @@ fn a_leader_that_no_majority_confirms_lists_no_offsets() {
 }
 
 #[test]
-fn the_internal_topic_reads_like_one_without_records() {
+fn the_internal_topic_refuses_fetches() {
     const TOPIC: &str = "__consumer_offsets";
     let cluster = Cluster::start();
     let find = FindCoordinatorRequest::default().with_key("group".into());
     client(&cluster.kafka(1)).call(&find, 3).expect("an answer");
     until("the topic exists", || metadata(&cluster.kafka(1), None, false).topics.pop());
     let (id, at) = serving(&cluster, TOPIC);
-    assert_eq!((first_offset(&at, TOPIC, 0), fetch(&at, TOPIC, 0, 0)), (Ok(0), Ok(Vec::new())));
-    assert_eq!((fetch(&at, TOPIC, 0, 1), delete_records(&at, TOPIC, 0)), (Err(1), Err(17)));
+    assert_eq!((first_offset(&at, TOPIC, 0), fetch(&at, TOPIC, 0, 0)), (Ok(0), Err(17)));
+    assert_eq!(delete_records(&at, TOPIC, 0), Err(17));
     assert_eq!(first_offset(&cluster.kafka(id % 3 + 1), TOPIC, 0), Err(NOT_LEADER));
     let wanted =
         TopicRequest::default().with_name(StrBytes::from(TOPIC).into()).with_partition_indexes(vec![0]);
@@ -199,6 +199,6 @@ fn the_internal_topic_reads_like_one_without_records() {
     assert_eq!((described.error_code, described.active_producers.len()), (0, 0));
 
     let status = || Managers::from(cluster.manager_http()).ask("GET /v1/status").ok();
-    let notice = format!("broker {id} serves fetches of __consumer_offsets");
+    let notice = format!("broker {id} refuses fetches of __consumer_offsets");
     until("the status names the reader", || status().filter(|status| status.contains(&notice)));
 }

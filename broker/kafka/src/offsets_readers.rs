@@ -1,7 +1,7 @@
 //! Remembers the last client that has fetched from `__consumer_offsets`.
 //!
-//! That topic has no records for consumers. A lag monitor that reads it, such as Burrow, reports no lag and no error, so the
-//! status must tell the operator.
+//! Such a fetch is refused, but its response has no room for a reason. So the status tells the operator what to use in
+//! place of a lag monitor that reads this topic, such as Burrow.
 
 use std::time::Duration;
 
@@ -28,8 +28,8 @@ impl OffsetsReaders {
         let (client_id, _) = last.as_ref().filter(|(_, at)| at.elapsed() < SHOWN_FOR)?;
 
         Some(format!(
-            "serves fetches of __consumer_offsets to the client '{}', but that topic has no records for consumers, so a lag \
-             monitor that reads it sees no groups: use the metric flotilla_consumer_group_lag, or a monitor that uses the admin API",
+            "refuses fetches of __consumer_offsets by the client '{}', because that topic has no records for \
+             consumers: to monitor lag, use the metric flotilla_consumer_group_lag, or Kafka's admin API",
             printable(client_id)
         ))
     }

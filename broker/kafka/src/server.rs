@@ -167,7 +167,8 @@ impl Port {
         self.context.rejected_handshakes.is_recent()
     }
 
-    /// Says that a client has lately fetched from `__consumer_offsets`, which looks empty. The text continues "broker 1 ".
+    /// Says that a client has lately fetched from `__consumer_offsets`, which is refused. The text continues "broker 1
+    /// ".
     pub fn offsets_reader_notice(&self) -> Option<String> {
         self.context.offsets_readers.notice()
     }

@@ -53,11 +53,27 @@ pub(super) fn run(args: ConsumeArgs) -> Result<(), Failure> {
     })
 }
 
+/// An internal topic ends at offset 0, so a consumer that stops at the end would send no fetch, and get no error.
+fn refuse_internal(args: &ConsumeArgs) -> Result<(), Failure> {
+    let name = args.topic.as_str();
+    if !name.starts_with("__") {
+        return Ok(());
+    }
+
+    let metadata = client(&args.at).metadata(Some(&[name])).wait()?;
+    if metadata.topics.iter().any(|topic| topic.is_internal) {
+        return Err(Failure::new(format!("topic '{name}' is internal, and has no records for consumers"))
+            .hint("use `flotilla group describe` or `flotilla transaction list`"));
+    }
+    Ok(())
+}
+
 /// Prints records to `out` until the end that was asked for, or until `is_stopping` is set.
 fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result<(), Failure> {
     let mut out = BufWriter::with_capacity(1 << 16, out);
     let mut printer = Printer::new(args)?;
     let mut topic = find_topic(&args.topic, IfAbsent::Fail, &args.at)?;
+    refuse_internal(args)?;
     if let Some(group) = &args.share {
         return consume_shared::read(args, topic, group, printer, is_stopping, out);
     }

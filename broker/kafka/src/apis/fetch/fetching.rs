@@ -1,5 +1,7 @@
 //! The partitions that one Fetch request looks at: waits until they have enough records, and reads those.
 
+use std::sync::Arc;
+
 use broker_core::record::{DEFAULT_MAX_BATCH_BYTES, Isolation};
 use broker_core::service::{Backend, PartitionError, ReadLimit, Sending, TopicKey};
 use manager_metadata::CONSUMER_OFFSETS;
@@ -21,7 +23,7 @@ pub(super) struct Fetching<'a> {
     pub(super) isolation: Isolation,
     /// `None` if only leaders serve this client.
     pub(super) router: Option<Router<'a>>,
-    /// Whether the request or its session includes `__consumer_offsets`.
+    /// Whether the client has asked for the records of `__consumer_offsets`.
     pub(super) reads_offsets_topic: bool,
 }
 
@@ -31,22 +33,15 @@ impl Fetching<'_> {
         for of_topic in self.slots.chunk_by_mut(|one, next| one.topic == next.topic) {
             let mut closed: Vec<&mut Slot> = of_topic.iter_mut().filter(|slot| !slot.is_open()).collect();
             let Some(topic) = closed.first().map(|slot| slot.topic.clone()) else { continue };
-            if let Err(denied) = check(backend, authorizer, topic.key()) {
-                closed.iter_mut().for_each(|slot| slot.open(Err(denied.clone())));
+            if let Err(refused) = check(backend, authorizer, topic.key()) {
+                self.reads_offsets_topic |= refused == PartitionError::Internal
+                    && name_of(backend, topic.key()).is_some_and(|name| &*name == CONSUMER_OFFSETS);
+                closed.iter_mut().for_each(|slot| slot.open(Err(refused.clone())));
                 continue;
             }
             let indexes: Vec<i32> = closed.iter().map(|slot| slot.index).collect();
             let found = backend.partitions(topic.key(), &indexes);
             closed.into_iter().zip(found).for_each(|(slot, found)| slot.open(found));
-
-            self.reads_offsets_topic |= match topic.key() {
-                TopicKey::Name(name) => name == CONSUMER_OFFSETS,
-                TopicKey::Id(id) => backend.topic_name(id).is_some_and(|name| &*name == CONSUMER_OFFSETS),
-            };
-        }
-
-        if let Some(session) = &mut self.session {
-            session.reads_offsets_topic = self.reads_offsets_topic;
         }
     }
 
@@ -159,17 +154,22 @@ impl Fetching<'_> {
 
 /// Checks whether the client may read a topic. As in Kafka, it hears whether there is a topic with this id: no one can guess
 /// an id. One that this broker does not know yet is refused here, because it may know it a moment later.
+///
+/// An internal topic has no records. Without an error, a monitor would take that for a cluster without groups.
 fn check(
     backend: &dyn Backend,
     authorizer: &Authorizer<'_>,
     topic: TopicKey<'_>,
 ) -> Result<(), PartitionError> {
+    let name = name_of(backend, topic).ok_or(PartitionError::AbsentId)?;
+    authorizer.topic(Operation::Read, &name)?;
+
+    if backend.is_internal(&name) { Err(PartitionError::Internal) } else { Ok(()) }
+}
+
+fn name_of(backend: &dyn Backend, topic: TopicKey<'_>) -> Option<Arc<str>> {
     match topic {
-        _ if authorizer.are_unlimited() => Ok(()),
-        TopicKey::Name(name) => Ok(authorizer.topic(Operation::Read, name)?),
-        TopicKey::Id(id) => {
-            let name = backend.topic_name(id).ok_or(PartitionError::AbsentId)?;
-            Ok(authorizer.topic(Operation::Read, &name)?)
-        }
+        TopicKey::Name(name) => Some(name.into()),
+        TopicKey::Id(id) => backend.topic_name(id),
     }
 }

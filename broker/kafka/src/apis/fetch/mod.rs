@@ -236,8 +236,7 @@ fn begin<'a>(
 
     // A request that forgets the last partition ends its session.
     session.take_if(|session| session.is_empty() && request.session_epoch != INITIAL_EPOCH);
-    let reads_offsets_topic = session.as_ref().is_some_and(|session| session.reads_offsets_topic);
-    Ok(Fetching { slots, session, isolation, router: None, reads_offsets_topic })
+    Ok(Fetching { slots, session, isolation, router: None, reads_offsets_topic: false })
 }
 
 /// Removes partitions that a client names again. Each would cost a read of the log, and keep its buffer.

@@ -33,8 +33,6 @@ type Key = (RequestedTopic, i32);
 /// The partitions of one consumer, between its requests.
 pub(crate) struct FetchSession {
     pub(crate) id: i32,
-    /// Whether it has included `__consumer_offsets`. Later requests do not name its idle partitions.
-    pub(super) reads_offsets_topic: bool,
     /// That of the next request.
     epoch: i32,
     has_topic_ids: bool,
@@ -94,7 +92,6 @@ impl FetchSession {
             partitions: HashMap::new(),
             due: Arc::default(),
             last_rank: 0,
-            reads_offsets_topic: false,
             bytes: 0,
             memory: Reserved::default(),
         })
