@@ -1459,7 +1459,7 @@ paths:
                 shift_by: {type: integer, description: 'Instead of `to`, moves each committed offset by this number'}
                 topic:
                   type: string
-                  description: 'Only this topic. Default: all topics in which the group has offsets'
+                  description: 'Only this topic. Default: all partitions of the topics in which the group has offsets'
                 partition: {type: integer, description: Only this partition of `topic`}
                 dry_run: {type: boolean, description: Returns the new offsets without committing them}
       responses:

@@ -9,10 +9,18 @@ import { field, input, row, select } from "./widgets.js";
 
 /** @typedef {{topic: string, partition: number, before: number | null, after: number}} Change */
 
-/** What the changes mean for the consumers. @param {Change[]} changes */
-function effect(changes) {
-  const moved = (/** @type {number} */ sign) =>
-    changes.reduce((sum, { before, after }) => sum + Math.max(0, sign * (after - (before ?? after))), 0);
+/**
+ * What the changes mean for the consumers. As in the lag, a group without a committed offset, or with a deleted one,
+ * counts as being at the first record.
+ * @param {Change[]} changes @param {import("./group.js").Position[]} positions
+ */
+function effect(changes, positions) {
+  const known = new Map(positions.map((it) => [`${it.topic}/${it.partition}`, it]));
+  const distances = changes.map(({ topic, partition, before, after }) => {
+    const { committed, end, lag } = known.get(`${topic}/${partition}`) ?? {};
+    return after - (committed === before && end != null && lag ? end - lag : (before ?? after));
+  });
+  const moved = (/** @type {number} */ sign) => distances.reduce((sum, it) => sum + Math.max(0, sign * it), 0);
   const effects = [
     moved(1) && `skip ${count(moved(1), "record")}`,
     moved(-1) && `read ${count(moved(-1), "record")} again`,
@@ -23,6 +31,8 @@ function effect(changes) {
 /** @param {import("./group.js").Group} group @param {() => void} reload */
 export function resetOffsets({ group, group_type, members, partitions }, reload) {
   const topics = [...new Set(partitions.map(({ topic }) => topic))];
+  // The lag of a share group omits its finished jobs, so it does not tell the group's position.
+  const positions = group_type === "share" ? [] : partitions;
   const topic = select("topic", [
     ["", "All topics"],
     ...topics.map((name) => /** @type {[string, string]} */ ([name, name])),
@@ -95,7 +105,7 @@ export function resetOffsets({ group, group_type, members, partitions }, reload)
       table.update(partitions, "");
       const jobs = repeated_jobs == null ? "later finished jobs" : `up to ${count(repeated_jobs, "finished job")}`;
       const forgets = ` Its locks are released${repeated_jobs === 0 ? "" : `, and ${jobs} will run again`}.`;
-      write(outcome, effect(partitions) + (group_type === "share" ? forgets : ""));
+      write(outcome, effect(partitions, positions) + (group_type === "share" ? forgets : ""));
       // A field may have changed while the broker answered.
       showPreview(JSON.stringify(json) === JSON.stringify(wanted()));
       return undefined;

@@ -25,7 +25,7 @@ pub enum Move {
 pub struct Reset<'a> {
     /// Where to.
     pub to: Move,
-    /// Only this topic. `None` for all partitions in which the group has offsets.
+    /// Only this topic. `None` for all partitions of the topics in which the group has offsets.
     pub topic: Option<&'a str>,
     /// Only this partition of the topic.
     pub partition: Option<i32>,
@@ -70,7 +70,10 @@ impl Client {
             Some(CONSUMER_OFFSETS | TRANSACTION_STATE) => Vec::new(),
             Some(topic) => self.partitions_of(topic),
             None if before.is_empty() => return Err(ResetError::NoOffsets),
-            None => before.keys().cloned().collect(),
+            None => {
+                let all = reset.topics(offsets).into_iter().flat_map(|topic| self.partitions_of(&topic));
+                BTreeSet::from_iter(all.chain(before.keys().cloned())).into_iter().collect()
+            }
         };
         partitions.retain(|(_, number)| reset.partition.is_none_or(|chosen| chosen == *number));
         if partitions.is_empty() {

@@ -149,8 +149,8 @@ pub struct ResetArgs {
     /// --dry-run.
     #[arg(long, value_name = "earliest|latest|OFFSET", group = "target", value_parser = target)]
     to: Option<Target>,
-    /// Shift the offsets by this many records, such as -100. As in Kafka, --shift-by and the flags that begin with --to-
-    /// change nothing without --execute.
+    /// Shift the offsets by this many records, such as -100. A partition without a committed offset stays unchanged. As
+    /// in Kafka, --shift-by and the flags that begin with --to- change nothing without --execute.
     #[arg(long, value_name = "N", group = "target", allow_negative_numbers = true)]
     shift_by: Option<i64>,
     /// Kafka's spelling of --to earliest.
@@ -171,7 +171,7 @@ pub struct ResetArgs {
     /// Commit the new offsets.
     #[arg(long, conflicts_with = "dry_run")]
     execute: bool,
-    /// Reset only this topic. Default: all topics that the group has read.
+    /// Reset only this topic. Default: all partitions of the topics that the group has read.
     #[arg(long)]
     pub topic: Option<String>,
     /// Reset only this partition of the topic.

@@ -24,6 +24,8 @@ def play(visitor, api, bootstrap):
         consumer.subscribe([TOPIC])
         until("the consumer has its partitions", lambda: [consumer.poll(0.1), consumer.assignment()][1], WITHIN)
         _uncommitted(visitor)
+        consumer.commit(offsets=[TopicPartition(TOPIC, 0, 4)], asynchronous=False)
+        _partly_committed(visitor)
         consumer.commit(offsets=[TopicPartition(TOPIC, 0, 4), TopicPartition(TOPIC, 1, 9)], asynchronous=False)
         _running(visitor, api)
     finally:
@@ -38,6 +40,15 @@ def _uncommitted(visitor):
     visitor.click(GROUP, "#page a")
     visitor.sees("it in each partition", lambda: [visitor.figure("Lag"), visitor.column(5)], ["20", ["10", "10"]])
     visitor.reads("why all records count", ".warnings", "no committed offset in 2 partitions")
+
+
+def _partly_committed(visitor):
+    visitor.sees("the lag with one commit", lambda: visitor.column(5), ["6", "10"])
+    visitor.click("Reset offsets")
+    visitor.submit(to="latest")
+    visitor.sees("that a reset covers both partitions", lambda: visitor.rows(2, within="dialog"), [["10"], ["10"]])
+    visitor.reads("that the records without a commit count", ".preview", "skip 16 records")
+    visitor.click("Cancel", "dialog button")
 
 
 def _running(visitor, api):
