@@ -5,6 +5,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use broker_core::service::{SecurityError, TopicError};
+use manager_metadata::placement::PlacementError;
 use serde::Serialize;
 
 /// Why a request failed. Nothing has changed, except perhaps after status 504.
@@ -50,6 +51,7 @@ impl From<TopicError> for HttpError {
             TopicError::BeingCreated { .. }
             | TopicError::TooFewBrokers { .. }
             | TopicError::TooFewLive { .. }
+            | TopicError::Unplaced(PlacementError::DeletionUnconfirmed { .. })
             | TopicError::NoManagers
             | TopicError::OutdatedBroker
             | TopicError::OutdatedNodes

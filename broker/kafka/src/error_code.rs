@@ -148,9 +148,11 @@ pub(crate) fn of_topic(error: &TopicError) -> ResponseError {
         TopicError::Setting(_) | TopicError::Placement(PlacementRefused::MinInsync { .. }) => {
             ResponseError::InvalidConfig
         }
-        TopicError::Unplaced(PlacementError::Stopped { .. } | PlacementError::Unconfirmed { .. }) => {
-            ResponseError::PolicyViolation
-        }
+        TopicError::Unplaced(
+            PlacementError::Stopped { .. }
+            | PlacementError::Unconfirmed { .. }
+            | PlacementError::DeletionUnconfirmed { .. },
+        ) => ResponseError::PolicyViolation,
         TopicError::InvalidPartitions { .. } | TopicError::Unplaced(_) | TopicError::NotMore { .. } => {
             ResponseError::InvalidPartitions
         }

@@ -132,7 +132,7 @@ fn describe(loss: &Loss) -> String {
         Loss::Records(offsets) => format!("offsets {} to {} are lost", offsets.start, offsets.end.as_i64() - 1),
         Loss::End(offset) => format!(
             "the end of the log is unknown. Any records from offset {offset} on are lost, and new records reuse their \
-             offsets. Reset each group that has committed a later offset"
+             offsets. Each group that has committed a later offset continues with the first new record"
         ),
         Loss::Outcome { producer, first } => format!(
             "the outcome of the transaction of producer {producer} that begins at offset {first} is lost, so the \

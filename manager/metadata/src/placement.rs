@@ -120,6 +120,16 @@ pub enum PlacementError {
         /// The first such broker.
         broker: BrokerId,
     },
+    /// Brokers may not know that the last topic with this name was deleted.
+    #[error(
+        "broker {broker} has not confirmed the deletion of the last topic with this name, and could acknowledge \
+         records that are meant for the new topic: start or reconnect the brokers that are down, decommission them, or \
+         use another name"
+    )]
+    DeletionUnconfirmed {
+        /// One such broker.
+        broker: BrokerId,
+    },
     /// A broker would have more than [`Candidate::replicas_max`].
     #[error(
         "broker {broker} would hold more than max.replicas.per.broker partitions: use fewer partitions, delete topics, add \

@@ -1,6 +1,6 @@
 //! What brokers ask of each other. A call is a byte for its kind, and then its fields in postcard. So never reorder fields.
 
-use broker_core::record::LeaderEpoch;
+use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::ActiveProducer;
 use broker_core::service::share::ShareProgress;
 use broker_core::service::transaction::{Marker, TransactionError};
@@ -28,6 +28,8 @@ const CUT: u8 = 76;
 const HAND_OVER: u8 = 80;
 const LEADERS: u8 = 81;
 const PRODUCER_HISTORY: u8 = 82;
+const RESUMED_AT: u8 = 83;
+const REMOVED_TOPICS: u8 = 84;
 const STOPPING: u8 = 90;
 
 /// A request from one broker to another. Those from `ShareConfigs` on need feature level 10, as do relays.
@@ -53,6 +55,11 @@ pub enum Call {
     Leaders(Vec<GroupId>),
     /// To any broker: what a producer has written to a partition of this name and number, which may be deleted.
     ProducerHistory(String, i32, i64),
+    /// From a group coordinator to a replica: where recovered partitions have resumed. Needs feature level 15.
+    ResumedAt(Vec<RecoveryQuestion>),
+    /// To any broker: the topics that were deleted after this entry of the metadata, and of which the broker has no
+    /// replica left. Needs feature level 15.
+    RemovedTopics(LogIndex),
     /// To each broker: the caller is about to stop. Needs feature level 15.
     Stopping,
 }
@@ -80,6 +87,10 @@ pub enum Response {
     Leaders(Vec<(GroupId, KnownLeader)>),
     /// Its last batches.
     ProducerHistory(Vec<ActiveProducer>),
+    /// In the order of the questions: `None` if the broker has no replica that has reached the current epoch.
+    ResumedAt(Vec<Option<Offset>>),
+    /// The incarnations of the topics' groups.
+    RemovedTopics(Vec<u32>),
     /// The broker has stored the locks of its running jobs, as far as it could.
     Stopping,
 }
@@ -93,6 +104,17 @@ pub struct ProgressQuestion {
     pub changed_at: LogIndex,
     /// The Raft groups of the partitions.
     pub partitions: Vec<GroupId>,
+}
+
+/// Asks for the first offset that a partition has given out after a `log recover`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecoveryQuestion {
+    /// The Raft group of the partition.
+    pub group: GroupId,
+    /// An epoch that the recovery has skipped.
+    pub recovery: LeaderEpoch,
+    /// The epoch of the partition's leader.
+    pub current: LeaderEpoch,
 }
 
 /// A part of a batch, which may be too large for one call.
@@ -145,6 +167,8 @@ impl Call {
             Self::ProducerHistory(topic, partition, producer) => {
                 encode(&(PRODUCER_HISTORY, topic, partition, producer))
             }
+            Self::ResumedAt(questions) => encode(&(RESUMED_AT, questions)),
+            Self::RemovedTopics(after) => encode(&(REMOVED_TOPICS, after)),
             Self::Stopping => encode(&STOPPING),
         };
         match receiver {
@@ -171,6 +195,8 @@ impl Call {
             PRODUCER_HISTORY => {
                 decode(fields).map(|(topic, partition, id)| Self::ProducerHistory(topic, partition, id))
             }
+            RESUMED_AT => decode(fields).map(Self::ResumedAt),
+            REMOVED_TOPICS => decode(fields).map(Self::RemovedTopics),
             STOPPING => Some(Self::Stopping),
             _ => None,
         };
@@ -191,6 +217,8 @@ impl Call {
             Self::HandOver(_) => Some(Response::HandOver),
             Self::Leaders(_) => decode(bytes).map(Response::Leaders),
             Self::ProducerHistory(..) => decode(bytes).map(Response::ProducerHistory),
+            Self::ResumedAt(_) => decode(bytes).map(Response::ResumedAt),
+            Self::RemovedTopics(_) => decode(bytes).map(Response::RemovedTopics),
             Self::Stopping => Some(Response::Stopping),
         }
     }
@@ -210,6 +238,8 @@ impl Response {
             Self::HandOver | Self::Stopping => Bytes::new(),
             Self::Leaders(leaders) => encode(leaders),
             Self::ProducerHistory(history) => encode(history),
+            Self::ResumedAt(ends) => encode(ends),
+            Self::RemovedTopics(incarnations) => encode(incarnations),
         }
     }
 }
@@ -233,7 +263,15 @@ mod tests {
         let uses = UseQuestion { coordinator: group, since: LogTime::from_millis(7), after: String::new() };
         let leader =
             KnownLeader { leader: node, epoch: LeaderEpoch::from_wire(4).unwrap(), in_sync: vec![node] };
-        let cases: [(Call, &[u8], Response, &[u8]); 8] = [
+        let recovered = RecoveryQuestion { group, recovery: LeaderEpoch::default(), current: leader.epoch };
+        let cases: [(Call, &[u8], Response, &[u8]); 10] = [
+            (
+                Call::ResumedAt(vec![recovered]),
+                &[83, 1, 5, 0, 8],
+                Response::ResumedAt(vec![Some(Offset::new(3))]),
+                &[1, 1, 6],
+            ),
+            (Call::RemovedTopics(LogIndex::new(9)), &[84, 9], Response::RemovedTopics(vec![7]), &[1, 7]),
             (
                 Call::ShareProgress(question),
                 &[2, 1, b'g', 9, 1, 5],

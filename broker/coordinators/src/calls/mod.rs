@@ -11,5 +11,5 @@ mod progress;
 mod routes;
 
 pub use caller::{Caller, Connections, Network, Way, ask};
-pub use message::{BatchPart, Call, KnownLeader, ProgressQuestion, Receiver, Response};
+pub use message::{BatchPart, Call, KnownLeader, ProgressQuestion, Receiver, RecoveryQuestion, Response};
 pub use routes::Routes;

@@ -81,6 +81,9 @@ impl Coordinator for GroupCoordinator {
             }
             Request::DeleteOffsets(group, topics) => self.delete_offsets(ticket, group, topics),
             Request::DeleteGroup(group) => self.delete_group(ticket, group),
+            Request::FollowTopics(layouts) => {
+                self.out.replicate(Command::FollowTopics(layouts), Purpose::FollowTopics { ticket });
+            }
         }
     }
 
@@ -109,7 +112,9 @@ impl Coordinator for GroupCoordinator {
                 }
                 out.answer(ticket, Reply::Committed(outcome.map(drop)));
             }
-            Purpose::EndTxn { ticket } => out.answer(ticket, Reply::Committed(outcome.map(drop))),
+            Purpose::EndTxn { ticket } | Purpose::FollowTopics { ticket } => {
+                out.answer(ticket, Reply::Committed(outcome.map(drop)))
+            }
             Purpose::DeleteOffsets { ticket, still_subscribed } => {
                 out.answer(ticket, Reply::OffsetsDeleted(outcome.map(|_| still_subscribed)));
             }

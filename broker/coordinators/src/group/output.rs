@@ -10,7 +10,7 @@ use broker_core::service::group::{
 use broker_core::service::transaction::{Marker, TransactionError};
 use manager_metadata::TopicName;
 
-use super::store::{Applied, Command};
+use super::store::{Applied, Command, TopicLayout};
 use crate::coordinator::{self, LastRefusal, NotReplicated, ProposalId, Ticket};
 
 pub(super) type Output = coordinator::Output<Reply, Command>;
@@ -36,6 +36,8 @@ pub enum Request {
     DeleteOffsets(GroupName, Vec<TopicPartitions>),
     /// One group of Kafka's DeleteGroups.
     DeleteGroup(GroupName),
+    /// See [`Command::FollowTopics`]. All replicas must know that command.
+    FollowTopics(Vec<TopicLayout>),
 }
 
 /// The answer to a request.
@@ -47,7 +49,7 @@ pub enum Reply {
     Synced(Result<Synced, GroupError>),
     /// To [`Request::ConsumerHeartbeat`]. `None` if the member has left or stepped away.
     Heartbeat(Result<Option<ConsumerHeartbeatResponse>, GroupError>),
-    /// To [`Request::CommitOffsets`], [`Request::CommitTxnOffsets`] and [`Request::EndTxn`].
+    /// To [`Request::CommitOffsets`], [`Request::CommitTxnOffsets`], [`Request::EndTxn`] and [`Request::FollowTopics`].
     Committed(Result<(), GroupError>),
     /// To [`Request::DeleteOffsets`].
     OffsetsDeleted(Result<StillSubscribed, GroupError>),
@@ -99,6 +101,9 @@ pub(super) enum Purpose {
     DeleteGroup {
         ticket: Ticket,
         group: GroupName,
+    },
+    FollowTopics {
+        ticket: Ticket,
     },
     Expire,
     /// Nothing waits for it.
@@ -156,9 +161,9 @@ impl Outbox {
         for purpose in core::mem::take(&mut self.in_flight).into_values() {
             let error = error.clone();
             match purpose {
-                Purpose::Commit { ticket, .. } | Purpose::EndTxn { ticket } => {
-                    self.answer(ticket, Reply::Committed(Err(error)))
-                }
+                Purpose::Commit { ticket, .. }
+                | Purpose::EndTxn { ticket }
+                | Purpose::FollowTopics { ticket } => self.answer(ticket, Reply::Committed(Err(error))),
                 Purpose::DeleteOffsets { ticket, .. } => {
                     self.answer(ticket, Reply::OffsetsDeleted(Err(error)));
                 }

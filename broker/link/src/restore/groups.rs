@@ -100,7 +100,8 @@ impl Groups<'_> {
                 Some((partition, position.clamped(group, range.end)))
             };
 
-            let offsets: Offsets = committed.iter().filter_map(position).collect();
+            let mut offsets: Offsets = committed.iter().filter_map(position).collect();
+            super::added_partitions::start(&mut offsets, &backup.positions, self.copies, self.ranges);
             consumers.extend((!offsets.is_empty()).then_some((group, offsets)));
         }
         consumers

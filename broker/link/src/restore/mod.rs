@@ -4,6 +4,7 @@
 //! adds the `settings` and the offsets of groups, checks the result (`verify`), and promotes the topics. Each topic
 //! records its `origin`. The command itself keeps no state, so it can be repeated after an interruption.
 
+mod added_partitions;
 mod cautions;
 mod choose;
 mod command;

@@ -31,6 +31,8 @@ impl ClusterBackend {
             return Err(PartitionError::NoDeduplication);
         }
         let (group, reader) = self.hosted(topic.into(), partition, Usage::Write)?;
+        // The report of a repeat is an acknowledgement too.
+        self.check_lease(group, timeout).await?;
         let queue = self.date_ids(group, &reader, timeout).await?;
 
         let repeats = match queue {

@@ -14,6 +14,7 @@ use manager_metadata::{BrokerState, InternalTopic, ManagerClient, TopicKind, Top
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::name_reuse;
 use super::topic_defaults::TopicDefaults;
 use super::topic_errors::creation_error;
 use crate::leaders;
@@ -71,10 +72,15 @@ impl FirstUse {
             let replicas = defaults.granted(&self.client, defaults.replicas);
             (defaults.partitions, replicas, TopicKind::Records(TopicSettings::default()))
         };
-        let live = leaders::live(self.client.handle());
-        let created =
-            self.client.create_topic(name.clone(), kind, partitions as usize, replicas.into(), &live);
-        match created.await.map_err(|error| creation_error(name.as_str(), TIMEOUT, error)) {
+        let created = async {
+            name_reuse::await_name(&self.client, &name).await?;
+
+            let live = leaders::live(self.client.handle());
+            let created =
+                self.client.create_topic(name.clone(), kind, partitions as usize, replicas.into(), &live);
+            created.await.map_err(|error| creation_error(name.as_str(), TIMEOUT, error))
+        };
+        match created.await {
             Ok(_) => tracing::info!(topic = %name, partitions, replicas, "create topic: on first use"),
             // Another broker has created it.
             Err(TopicError::Exists { .. }) => {}

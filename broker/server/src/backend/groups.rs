@@ -120,8 +120,11 @@ impl Groups for ClusterBackend {
 
     async fn commit_offsets(&self, request: CommitOffsets) -> Result<(), GroupError> {
         self.refuse_share_group(&request.group)?;
-        let runtime = self.group_runtime(&request.group)?;
+        let partition = self.coordinator_partition(&request.group)?;
+        let runtime = partition.runtime()?;
         runtime.with(|coordinator, _| coordinator.see(self.metadata()))?;
+
+        self.follow_before_commit(&partition, &request.topics).await;
         runtime.commit_offsets(request).await
     }
 
@@ -130,7 +133,7 @@ impl Groups for ClusterBackend {
         group: GroupName,
         topics: Option<Vec<TopicPartitions>>,
     ) -> Result<GroupOffsets, GroupError> {
-        Ok(self.coordinator_partition(&group)?.read(|store| store.fetch(&group, topics.as_deref())).await?)
+        self.current_offsets(&group, topics.as_deref()).await
     }
 
     async fn delete_offsets(

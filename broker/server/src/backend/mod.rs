@@ -10,6 +10,7 @@ mod first_use;
 mod followers;
 mod groups;
 mod history;
+pub(crate) mod name_reuse;
 pub(crate) mod partitions;
 mod placement;
 mod produce;
@@ -22,6 +23,7 @@ mod replication_factor;
 mod topic_changes;
 pub(crate) mod topic_defaults;
 mod topic_errors;
+pub(crate) mod topic_layouts;
 mod topic_rules;
 mod unknown_producer;
 
@@ -45,6 +47,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::history::History;
+use self::name_reuse::Lease;
 use self::produce::Producing;
 use self::producer_ids::ProducerIdPool;
 use self::remote_leaders::RemoteLeaders;
@@ -79,6 +82,7 @@ pub struct ClusterBackend {
     remote_leaders: RemoteLeaders,
     history: Mutex<History>,
     producing: Producing,
+    lease: watch::Sender<Lease>,
     pub(crate) producer_ids: ProducerIdPool,
     pub(crate) topic_changes: TopicChanges,
     pub(crate) shares: Arc<Shares>,
@@ -124,6 +128,7 @@ impl ClusterBackend {
             remote_leaders: RemoteLeaders::default(),
             history: Mutex::default(),
             producing: Producing::new(client.handle().clone()),
+            lease: watch::Sender::default(),
             producer_ids: ProducerIdPool::default(),
             topic_changes: TopicChanges::new(client.clone(), defaults),
             address_notices: watch::Sender::new(Vec::new()),

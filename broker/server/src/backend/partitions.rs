@@ -54,8 +54,8 @@ impl ClusterBackend {
         PartitionError::NotLeader { leader: leader.map(|(node, _)| node) }
     }
 
-    /// The group of a partition, and its reader if this broker hosts it. To readers, a partition of an internal topic is
-    /// one without records.
+    /// The group of a partition, and its reader if this broker hosts it. To ListOffsets, a partition of an internal
+    /// topic is one without records.
     pub(crate) fn hosted(
         &self,
         topic: TopicKey<'_>,
@@ -129,6 +129,7 @@ impl ClusterBackend {
         if let Leadership::Elsewhere { .. } = view.borrow().leadership {
             return Err(self.not_leader(group));
         }
+        self.check_lease(group, timeout).await?;
         if reader.state().lacks_predecessor(batch.header()) {
             let begun = Instant::now();
             // Boxed, so that this rare path does not enlarge the future of every batch.

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::first_use::FirstUse;
 use super::topic_defaults::TopicDefaults;
 use super::topic_errors::{creation_error, growth_error, placement_error, read_error, request_error};
-use super::{assignment, catalog, topic_rules};
+use super::{assignment, catalog, name_reuse, topic_rules};
 use crate::leaders;
 
 /// How many topics this broker creates, changes or deletes at the same time; further requests wait. Without a limit, a
@@ -141,6 +141,7 @@ impl TopicChanges {
         }
         let turn = self.turn_to_place(partitions).await;
         let client = self.client.with_timeout(deadline.saturating_duration_since(Instant::now()));
+        let deadline = deadline + name_reuse::await_name(&client, &topic.name).await?;
         let live = leaders::live(client.handle());
         let kind = TopicKind::Records(topic.settings);
         let created = client
@@ -178,6 +179,7 @@ impl TopicChanges {
         if intent == Intent::Validate {
             return Ok(CreatedTopic { id: None, partitions, replicas });
         }
+        let deadline = deadline + name_reuse::await_name(&client, &topic.name).await?;
         let created =
             client.create_assigned_topic(topic.name, TopicKind::Records(topic.settings), placed).await;
         let created = created.map_err(|error| creation_error(&name, timeout, error.into()))?;

@@ -10,7 +10,7 @@ use raft_core::NodeId;
 use raft_net::IncomingCall;
 use tokio::task::JoinSet;
 
-use crate::backend::ClusterBackend;
+use crate::backend::{ClusterBackend, name_reuse};
 use crate::replicas::balance::hand_over_now;
 use crate::transactions::host::Host;
 
@@ -59,6 +59,10 @@ async fn answer(backend: &ClusterBackend, from: NodeId, call: Call, receiver: Re
         Call::Stopping => {
             Box::pin(backend.shares.expect_peer_stop()).await;
             Response::Stopping
+        }
+        Call::ResumedAt(questions) => Response::ResumedAt(backend.resumed_at(&questions)),
+        Call::RemovedTopics(after) => {
+            Response::RemovedTopics(name_reuse::removed_topics(&backend.client, after))
         }
         Call::Leaders(groups) => Response::Leaders(backend.known_leaders(&groups)),
         Call::ProducerHistory(topic, partition, producer) => {

@@ -34,7 +34,7 @@ use super::plan::{Disk, PartitionLog, Plan, scope};
 use super::registry::Hosted;
 use super::segments::SegmentSizes;
 use super::{moved, offset_cleanup, recovered, sync_times};
-use crate::backend::ClusterBackend;
+use crate::backend::{ClusterBackend, topic_layouts};
 use crate::transactions::markers;
 
 /// The pause before the next attempt, if a group could not be opened.
@@ -323,8 +323,13 @@ async fn open(
             let (machine, reader) = GroupMachine::new();
             let opened = open_log(client.handle(), partition, Box::new(machine)).await;
             let handle = client.handle().clone();
-            let cleanup = move |runtime, reader| offset_cleanup::run(runtime, reader, client.clone());
-            opened.map(|_| Hosted::Groups(GroupPartition::start(handle, group, reader, settings, cleanup)))
+            let backend = backend.clone();
+            let upkeep = move |runtime, reader| {
+                let cleanup = offset_cleanup::run(runtime, reader, client.clone());
+                let layouts = topic_layouts::run(backend.clone(), group);
+                async { tokio::join!(cleanup, layouts).0 }
+            };
+            opened.map(|_| Hosted::Groups(GroupPartition::start(handle, group, reader, settings, upkeep)))
         }
         Some(InternalTopic::TransactionState) => {
             let (machine, reader) = TransactionMachine::new();

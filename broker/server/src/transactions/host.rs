@@ -124,6 +124,9 @@ impl TransactionHost for Host<'_> {
 
     async fn commit_in_groups(&self, group: GroupId, request: group::Request) -> Result<(), GroupError> {
         let partition = self.0.registry().group_partition(group).ok_or(GroupError::NotCoordinator)?;
+        if let group::Request::CommitTxnOffsets(commit, _) = &request {
+            self.0.follow_before_commit(&partition, &commit.topics).await;
+        }
         partition.runtime()?.committed(request).await
     }
 }

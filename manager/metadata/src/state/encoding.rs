@@ -14,6 +14,7 @@ use super::access::{Access, Policy};
 use super::assignments::Assignments;
 use super::command::to_bytes;
 use super::configs::{ClusterConfigs, DynamicConfigs};
+use super::deletions::Deletion;
 use super::level::FeatureLevel;
 use super::metadata::Metadata;
 use super::model::{Broker, Partition, Topic, TopicKind};
@@ -53,8 +54,8 @@ pub enum DecodeError {
 /// [`LastRecovery`], from level 5 on [`DynamicConfigs`] and [`Assignments`], from level 6 on the held topics, from
 /// level 9 on the groups, from level 10 on [`ClusterConfigs`], from level 11 on the timeline, from level 13 on
 /// the moves with the demotions and then the listeners, and from level 14 on the access keys, the overridden pins and
-/// the slow disks, and from level 15 on the copied ACLs and [`Access::is_chosen`]. Empty parts from level 13 on are
-/// left out at the end.
+/// the slow disks, and from level 15 on the copied ACLs, [`Access::is_chosen`] and the deletions. Empty parts from
+/// level 13 on are left out at the end.
 #[derive(Serialize, Deserialize)]
 struct State {
     managers: Vec<(NodeId, FeatureLevel)>,
@@ -107,8 +108,10 @@ impl Metadata {
             changed_at: self.changed_at,
         };
         let moves: BTreeMap<_, _> = self.moves.iter().collect();
-        let is_access_chosen = self.access.is_chosen;
-        let has_copies = !self.access.copies.is_empty() || is_access_chosen;
+        let deletions: Vec<&Deletion> = self.deletions.iter().map(|deletion| &**deletion).collect();
+        let has_deletions = !deletions.is_empty();
+        let has_access_choice = self.access.is_chosen || has_deletions;
+        let has_copies = !self.access.copies.is_empty() || has_access_choice;
         let has_slow_disks = !self.slow_disks.is_empty() || has_copies;
         let has_choices = !self.assignments.chosen.is_empty() || has_slow_disks;
         let has_keys = !self.access.keys.is_empty() || has_choices;
@@ -147,7 +150,14 @@ impl Metadata {
                 FeatureLevel::COPIED_ACLS,
                 if has_copies { to_bytes(&self.access.copies) } else { Default::default() },
             ),
-            (FeatureLevel::CLOSED_START, if is_access_chosen { to_bytes(&true) } else { Default::default() }),
+            (
+                FeatureLevel::CLOSED_START,
+                if has_access_choice { to_bytes(&self.access.is_chosen) } else { Default::default() },
+            ),
+            (
+                FeatureLevel::TOPIC_CHANGES,
+                if has_deletions { to_bytes(&deletions) } else { Default::default() },
+            ),
         ];
         let parts = parts.iter().filter(|(since, _)| *since <= self.level);
         parts.map(|(_, part)| &part[..]).collect::<Vec<_>>().concat().into()
@@ -232,8 +242,9 @@ impl State {
         assignments.chosen = added.take_optional(FeatureLevel::ACCESS_KEYS)?;
         let slow_disks = added.take_optional(FeatureLevel::SLOW_DISKS)?;
         access.copies = added.take_optional(FeatureLevel::COPIED_ACLS)?;
-        access.is_chosen =
-            added.take_optional(FeatureLevel::CLOSED_START).filter(|_| added.rest.is_empty())?;
+        access.is_chosen = added.take_optional(FeatureLevel::CLOSED_START)?;
+        let deletions: Vec<Deletion> =
+            added.take_optional(FeatureLevel::TOPIC_CHANGES).filter(|_| added.rest.is_empty())?;
         access.policy = Policy::of(&cluster);
         let founders = self.founders;
         let topics = self.topics.into_iter().map(|topic| topic.restore(&founders, &cluster).map(Arc::new));
@@ -269,6 +280,7 @@ impl State {
             demotions: Arc::new(demotions),
             slow_disks: Arc::new(slow_disks),
             listeners: Arc::new(listeners),
+            deletions: Arc::new(deletions.into_iter().map(Arc::new).collect()),
             changed_at: self.changed_at,
         })
     }

@@ -95,6 +95,9 @@ impl FeatureLevel {
     /// Adds the access control of a new cluster, which needs no superuser, and the record of `access off`.
     pub const CLOSED_START: Self = Self::SAFE_QUEUES;
 
+    /// Adds the record of deleted topics, and the offsets that follow added and recovered partitions.
+    pub const TOPIC_CHANGES: Self = Self::SAFE_QUEUES;
+
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::SAFE_QUEUES;
 

@@ -2,7 +2,7 @@
 //!
 //! Successive versions share their maps and topics. So a change copies one topic or broker, however many there are.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use raft_core::{Configuration, GroupId, LogIndex, NodeId, ReplicaId};
@@ -11,6 +11,7 @@ use rpds::RedBlackTreeMapSync;
 use super::access::Access;
 use super::assignments::Assignments;
 use super::configs::{ClusterConfigs, DynamicConfigs};
+use super::deletions::Deletion;
 use super::demotion::Demotion;
 use super::groups::Groups;
 use super::hosts::Hosts;
@@ -61,6 +62,8 @@ pub struct Metadata {
     pub(super) slow_disks: Arc<BTreeSet<BrokerId>>,
     /// No entry is empty.
     pub(super) listeners: Arc<BTreeMap<BrokerId, ListenerAddresses>>,
+    /// The oldest first.
+    pub(super) deletions: Arc<VecDeque<Arc<Deletion>>>,
     pub(super) changed_at: LogIndex,
 }
 
@@ -91,6 +94,7 @@ impl Default for Metadata {
             demotions: Arc::default(),
             slow_disks: Arc::default(),
             listeners: Arc::default(),
+            deletions: Arc::default(),
             changed_at: LogIndex::ZERO,
         }
     }

@@ -18,6 +18,7 @@ mod assignments;
 pub(crate) mod command;
 mod compaction;
 pub mod configs;
+mod deletions;
 mod demotion;
 mod encoding;
 pub(crate) mod entries;
@@ -46,6 +47,7 @@ pub use command::{
     BrokerRegistration, Command, CommandError, NewGroups, Registration, Response, TopicCreated, TopicDeleted,
 };
 pub use configs::TopicSettings;
+pub use deletions::{Deletion, Remains};
 pub use demotion::Demotion;
 pub use encoding::DecodeError;
 pub use fitness::Fitness;

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::consumers::StoredConsumer;
 use super::generation::StoredGeneration;
+use super::layouts::TopicLayout;
 use super::parts::Part;
 use crate::coordinator::{self, LogTime, encode};
 
@@ -96,6 +97,9 @@ pub enum Command {
     ForgetMarkers(MarkerCount),
     /// Notes that a group commits offsets in transactions, so that cuts contain its offsets. Needs feature level 15.
     MarkTransactional(GroupName),
+    /// Adapts the offsets of all groups to added and recovered partitions. Needs
+    /// [`FeatureLevel::TOPIC_CHANGES`](manager_metadata::FeatureLevel).
+    FollowTopics(Vec<TopicLayout>),
 }
 
 /// The answer to a [`Command`].

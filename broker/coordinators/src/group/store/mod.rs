@@ -9,6 +9,7 @@ mod clock;
 mod command;
 mod consumers;
 mod generation;
+mod layouts;
 mod offset_table;
 mod parts;
 mod pending;
@@ -29,6 +30,7 @@ use raft_net::CannotApply;
 use serde::{Deserialize, Serialize};
 
 use self::clock::Rewind;
+use self::layouts::StoredLayout;
 use self::offset_table::{Expiry, OffsetTable};
 use self::parts::Partial;
 use self::pending::PendingOffsets;
@@ -38,6 +40,7 @@ pub use clock::CLOCK_SKEW_MAX;
 pub use command::{Applied, Command, Entry};
 pub use consumers::{ClassicProtocol, Consumers, MemberSubscription, StoredConsumer};
 pub use generation::{Membership, StoredGeneration, StoredMember};
+pub use layouts::{PartitionEpoch, TopicLayout};
 pub use parts::Part;
 
 /// The size at which a store refuses to grow, in bytes, until [`Command::Resize`]: room for about half a million offsets.
@@ -70,6 +73,9 @@ pub struct GroupStore {
     partial: Option<Partial>,
     #[serde(skip)]
     share_uses: BTreeMap<GroupName, LogTime>,
+    /// Not part of `bytes`, because the cluster's partitions limit its size.
+    #[serde(skip)]
+    layouts: BTreeMap<TopicId, StoredLayout>,
 }
 
 /// A group and its offsets.
@@ -150,6 +156,7 @@ impl Store for GroupStore {
             Command::NoteShareUses(uses) => self.note_share_uses(uses),
             Command::ForgetMarkers(count) => self.forget_markers(count),
             Command::FollowClock => Applied::Done,
+            Command::FollowTopics(layouts) => self.follow_topics(&layouts),
             Command::StoreGeneration { group, generation } => self.store_generation(group, generation),
             Command::CommitOffsets { group, retention, topics } => {
                 self.commit_offsets(group, retention, topics)
@@ -179,6 +186,7 @@ impl Store for GroupStore {
                 None => Applied::NotFound,
             },
             Command::ForgetTopics { topics } => {
+                self.layouts.retain(|topic, _| !topics.contains(topic));
                 for (name, stored) in &mut self.groups {
                     self.bytes -= stored.bytes(name);
                     topics.iter().for_each(|topic| stored.offsets.forget_topic(*topic));
@@ -218,6 +226,7 @@ impl GroupStore {
             pending: None,
             partial: None,
             share_uses: BTreeMap::new(),
+            layouts: BTreeMap::new(),
         }
     }
 
@@ -278,9 +287,9 @@ impl GroupStore {
         self.groups.get(group)?.offsets.get(topic, partition)
     }
 
-    /// The topics with committed offsets. A topic comes once for each group that reads it.
+    /// The topics with committed offsets or a layout. A topic can come several times.
     pub fn topics(&self) -> impl Iterator<Item = TopicId> {
-        self.groups.values().flat_map(|stored| stored.offsets.topics())
+        self.groups.values().flat_map(|stored| stored.offsets.topics()).chain(self.followed_topics())
     }
 
     /// The first `limit` groups that [`Command::Expire`] would change at `now`. Looks at all offsets.

@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use broker_core::record::Offset;
 use broker_core::service::group::{CommittedOffset, GroupTopic, TopicOffsets, TopicPartitions};
 use manager_metadata::{PartitionId, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,10 @@ impl Topic {
     fn bytes(&self) -> u64 {
         let offsets = self.partitions.values().map(|kept| offset_bytes(&kept.committed));
         topic_bytes(&self.name) + offsets.sum::<u64>()
+    }
+
+    fn newest(&self) -> Option<&Kept> {
+        self.partitions.values().max_by_key(|kept| kept.at)
     }
 }
 
@@ -106,6 +111,40 @@ impl OffsetTable {
                 }
             }
         }
+    }
+
+    /// Sets the offset 0 in those of these partitions that have no offset. The new offsets expire with the topic's
+    /// newest one.
+    pub(super) fn start(&mut self, id: TopicId, partitions: impl Iterator<Item = PartitionId>) {
+        let Some(topic) = self.topics.get_mut(&id) else { return };
+        let Some(&Kept { at, expires_at, .. }) = topic.newest() else { return };
+
+        let committed = CommittedOffset { offset: Offset::ZERO, leader_epoch: None, metadata: String::new() };
+        for partition in partitions {
+            topic.partitions.entry(partition).or_insert_with(|| {
+                self.bytes += offset_bytes(&committed);
+                Kept { committed: committed.clone(), at, expires_at }
+            });
+        }
+    }
+
+    /// Changes the offsets of a topic, but not their times.
+    pub(super) fn edit(&mut self, id: TopicId, edit: impl Fn(PartitionId, &mut CommittedOffset)) {
+        let Some(topic) = self.topics.get_mut(&id) else { return };
+
+        self.bytes -= topic.bytes();
+        topic.partitions.iter_mut().for_each(|(partition, kept)| edit(*partition, &mut kept.committed));
+        self.bytes += topic.bytes();
+    }
+
+    /// The offset that was committed last in a topic.
+    pub(super) fn newest(&self, topic: TopicId) -> Option<&CommittedOffset> {
+        Some(&self.topics.get(&topic)?.newest()?.committed)
+    }
+
+    /// The partitions with an offset.
+    pub(super) fn partitions(&self) -> impl Iterator<Item = (TopicId, PartitionId)> {
+        self.topics.iter().flat_map(|(id, topic)| topic.partitions.keys().map(|partition| (*id, *partition)))
     }
 
     pub(super) fn delete(&mut self, deleted: &[TopicPartitions]) {

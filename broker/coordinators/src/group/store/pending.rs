@@ -144,6 +144,20 @@ impl PendingOffsets {
         });
     }
 
+    /// Changes a group's offsets in one topic.
+    pub(super) fn edit(
+        &mut self,
+        group: &GroupName,
+        topic: TopicId,
+        edit: impl Fn(PartitionId, &mut CommittedOffset),
+    ) {
+        self.change(group, |(id, partition), written| {
+            if id == topic {
+                written.iter_mut().for_each(|pending| edit(partition, &mut pending.offset));
+            }
+        });
+    }
+
     fn change(
         &mut self,
         group: &GroupName,

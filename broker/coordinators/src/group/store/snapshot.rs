@@ -15,6 +15,8 @@ const WITH_TRANSACTIONS: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80T";
 const WITH_CONSUMERS: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80C";
 /// The same for a store that has parts of a command, or uses of share groups.
 const WITH_PARTS_AND_USES: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80U";
+/// The same for a store that has layouts. One of the other formats follows the layouts.
+const WITH_LAYOUTS: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80L";
 
 /// The same for a store with transactional groups. Their names follow, and then any of the other formats.
 const WITH_TRANSACTIONAL_GROUPS: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80G";
@@ -22,6 +24,11 @@ const WITH_TRANSACTIONAL_GROUPS: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\
 impl GroupStore {
     /// Writes the whole state.
     pub(super) fn write(&self, mut out: impl io::Write) -> postcard::Result<()> {
+        if !self.layouts.is_empty() {
+            out.write_all(WITH_LAYOUTS).map_err(|_| postcard::Error::SerializeBufferFull)?;
+            postcard::to_io(&self.layouts, &mut out)?;
+        }
+
         let transactional: Vec<&GroupName> = self.transactional_groups().collect();
         if !transactional.is_empty() {
             out.write_all(WITH_TRANSACTIONAL_GROUPS).map_err(|_| postcard::Error::SerializeBufferFull)?;
@@ -53,6 +60,13 @@ impl GroupStore {
 
     /// Reads what [`write`](Self::write) has written.
     pub(super) fn read(bytes: &[u8]) -> postcard::Result<Self> {
+        let Some(content) = bytes.strip_prefix(WITH_LAYOUTS) else { return Self::read_groups(bytes) };
+
+        let (layouts, rest) = postcard::take_from_bytes(content)?;
+        Ok(Self { layouts, ..Self::read_groups(rest)? })
+    }
+
+    fn read_groups(bytes: &[u8]) -> postcard::Result<Self> {
         let (transactional, rest) = match bytes.strip_prefix(WITH_TRANSACTIONAL_GROUPS) {
             Some(content) => postcard::take_from_bytes::<Vec<GroupName>>(content)?,
             None => (Vec::new(), bytes),

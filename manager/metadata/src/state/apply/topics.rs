@@ -142,6 +142,7 @@ impl Metadata {
             TopicRef::Id(id) => self.topic_by_id(*id),
         };
         let Some(found) = found.cloned() else { return Err(DeleteTopicRefused::Unknown { topic }) };
+        self.note_deletion(at, &found);
         self.topics.remove_mut(&found.name);
         self.by_id.remove_mut(&found.id);
         self.topic_index.remove(&found);

@@ -6,6 +6,7 @@ mod assignments;
 mod cluster_configs;
 mod configs;
 mod copied_acls;
+mod deletions;
 mod encoding;
 mod groups;
 mod levels;

@@ -1,5 +1,6 @@
 //! Committed offsets, their size and their end.
 
+mod layouts;
 mod transactions;
 
 use broker_core::record::Offset;
