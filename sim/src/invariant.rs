@@ -210,6 +210,8 @@ invariants! {
     X63 = "an operator can end the lock of a running job",
     /// A redrive moves the id to its copy, and sends no job whose id has moved to a later job.
     X65 = "an id has at most one unfinished job",
+    /// Each change of a topic applies once, and only to the offsets that were committed before it.
+    X74 = "a group skips no record of an added or recovered partition",
     /// A cluster is new until a broker registers, or an operator decides on its access control.
     X85 = "a starting node closes a new cluster, and no other cluster",
     /// A link removes only these ACLs when its source revokes them.

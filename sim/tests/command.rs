@@ -132,6 +132,12 @@ fn share_groups_break_no_invariant_unless_they_have_a_mistake() {
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
+fn mistakes_with_changing_topics_are_found() {
+    assert_found(0, &[("m320", 3, "X74"), ("m321", 3, "X74")]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
 fn mistakes_with_redrives_are_found() {
     assert_found(932_000_000_000, &[("m178", 0, "X65"), ("m179", 0, "X65")]);
 }

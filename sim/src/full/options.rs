@@ -70,6 +70,10 @@ impl RunOptions {
             && self.mutant.map_or(mix(self.seed) & 1 == 0, |it| it.needs(Feature::IdleShares))
     }
 
+    pub(super) fn has_layouts(&self) -> bool {
+        self.mutant.map_or(mix(self.seed) & 12 == 0, |it| it.needs(Feature::Layouts))
+    }
+
     pub(super) fn has_parts(&self) -> bool {
         self.mutant.map_or(mix(self.seed) & 2 == 0, |it| it.needs(Feature::Parts))
     }

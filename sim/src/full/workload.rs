@@ -52,6 +52,8 @@ pub(crate) enum Feature {
     IdleShares,
     /// The group coordinator splits even small commands into parts.
     Parts,
+    /// The topic of a second consumer group gains partitions, and is recovered.
+    Layouts,
     /// Share groups delay records.
     Delays,
     /// Share groups store their locks, and the first group delivers in the order of keys.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use manager_metadata::{PartitionId, TopicId, TopicName};
 use uuid::Uuid;
 
-use super::{Effect, Hosted, Model, Readers, Verdict, decode, demand, encode, faulty};
+use super::{Effect, Hosted, Model, Readers, Verdict, decode, demand, encode, faulty, layouts};
 use crate::full::mutant::Mutant;
 use crate::invariant::Invariant;
 
@@ -26,18 +26,16 @@ pub(crate) const PARTITIONS: u8 = 5;
 pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
     let (machine, reader) = GroupMachine::new();
     let store = reader.clone();
-    let hosted = match mutant {
-        Some(Mutant::TimeNeverGoesBack) => {
-            Hosted::new(faulty::groups::IgnoresClock(machine), move |_| store.read(view))
-        }
-        _ => Hosted::new(machine, move |_| store.read(view)),
+    let hosted = match mutant.and_then(faulty::groups::mistake) {
+        Some(mistake) => Hosted::new(faulty::groups::Misreads(machine, mistake), move |_| store.read(view)),
+        None => Hosted::new(machine, move |_| store.read(view)),
     };
     Hosted { readers: Readers { groups: Some(reader), ..Readers::default() }, ..hosted }
 }
 
 fn view(store: &GroupStore) -> Bytes {
     let generation = store.generations().next().map(|(_, generation)| generation);
-    encode(&(generation, store.offsets(&name()), store.time()))
+    encode(&(generation, store.offsets(&name()), store.time(), layouts::view(store)))
 }
 
 /// The name of the group.
@@ -90,6 +88,9 @@ pub(crate) struct Book {
     owners: BTreeMap<(Generation, u8), String>,
     /// The commits that were acknowledged, in the order of the answers.
     acknowledged: Vec<usize>,
+    auditors: layouts::Expected,
+    /// Whether the offsets of the auditors are wrong.
+    breaks_layout: bool,
 }
 
 /// The offsets in what clients see of a group, each with the number of its commit.
@@ -240,18 +241,20 @@ impl Book {
 
 impl Model for Book {
     fn invariant(&self) -> Invariant {
-        Invariant::X8
+        if self.breaks_layout { Invariant::X74 } else { Invariant::X8 }
     }
 
     fn applied(&mut self, effect: &Effect) -> Verdict {
         let entry = Entry::from_bytes(&effect.change).ok_or("applies what no coordinator has sent")?;
-        let (.., time): (Option<StoredGeneration>, Vec<TopicOffsets>, LogTime) = decode(&effect.view)?;
+        let (.., time, audited): (Option<StoredGeneration>, Vec<TopicOffsets>, LogTime, layouts::Offsets) =
+            decode(&effect.view)?;
         match Applied::from_bytes(&effect.answer) {
             Some(Applied::Stale) => {}
             Some(Applied::Done) => {
                 demand!(entry.epoch >= self.epoch, "obeys a coordinator that was replaced: {entry:?}");
                 self.epoch = entry.epoch;
                 match entry.command {
+                    command if self.auditors.follow(&command) => {}
                     Command::StoreGeneration { generation, .. } => self.store(generation)?,
                     Command::CommitOffsets { topics, .. } => self.commit(topics)?,
                     Command::FollowClock => self.follows_clock = true,
@@ -265,10 +268,15 @@ impl Model for Book {
             }
             other => return Err(format!("answers {entry:?} with {other:?}")),
         }
+
+        let expected = &self.auditors.offsets;
+        self.breaks_layout = audited != *expected;
+        demand!(!self.breaks_layout, "lets a group continue at {audited:?} instead of {expected:?}");
+
         let partitions: Vec<_> = self.offsets.clone().into_iter().collect();
         let topics =
             if partitions.is_empty() { vec![] } else { vec![TopicOffsets { topic: topic(), partitions }] };
-        let expected = encode(&(&self.generation, topics, time));
+        let expected = encode(&(&self.generation, topics, time, audited));
         demand!(effect.view == expected, "has another state than the log says after {:?}", effect.change);
         Ok(())
     }

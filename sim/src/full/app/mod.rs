@@ -9,6 +9,7 @@ mod cluster_configs;
 pub(crate) mod compaction;
 mod faulty;
 pub(crate) mod groups;
+pub(crate) mod layouts;
 mod link;
 mod metadata;
 mod named_jobs;

@@ -24,7 +24,7 @@ use super::consumers::{Answer, Call, Consumer, Habits, Request};
 use super::instances::{Client, Instances};
 use super::{Cluster, Event};
 use crate::full::app::groups::{self, Book};
-use crate::full::app::{App, Verdict};
+use crate::full::app::{App, Verdict, layouts};
 use crate::full::machine::{self, Reply as Witnessed};
 use crate::full::mutant::Mutant;
 use crate::full::oracle;
@@ -36,6 +36,8 @@ use crate::rng::{Rng, Stream};
 const TASK_DELAY: Micros = 1_000;
 /// How long a mutant holds a commit back.
 const HELD: Micros = 20_000;
+/// A coordinator ignores the outcome of this proposal.
+const UNKNOWN_PROPOSAL: ProposalId = ProposalId(u64::MAX);
 
 /// All groups of consumers.
 pub(super) struct Groups {
@@ -48,6 +50,8 @@ pub(super) struct Groups {
     arrivals: u64,
     /// The consumers have shown that they work, and end.
     pub(super) rests: bool,
+    /// Whether each commit comes with the [`layouts::commands`] of a second group.
+    has_layouts: bool,
 }
 
 /// A group of consumers, and the hosts that may coordinate it.
@@ -102,7 +106,7 @@ pub(super) enum Asked {
 }
 
 impl Groups {
-    pub(super) fn new(seed: u64, plans: &[GroupPlan]) -> Self {
+    pub(super) fn new(seed: u64, plans: &[GroupPlan], has_layouts: bool) -> Self {
         let mut rng = Rng::new(seed, Stream::Consumers);
         let plans = plans.iter().filter(|plan| plan.app == App::Groups);
         let all = plans.map(|plan| {
@@ -112,7 +116,15 @@ impl Groups {
             (plan.group, Coordinated { habits, consumers, instances, tasks })
         });
         let all = all.collect();
-        Self { all, asked: BTreeMap::new(), outcomes: BTreeMap::new(), rng, arrivals: 0, rests: false }
+        Self {
+            all,
+            asked: BTreeMap::new(),
+            outcomes: BTreeMap::new(),
+            rng,
+            arrivals: 0,
+            rests: false,
+            has_layouts,
+        }
     }
 
     fn task(&mut self, host: usize, group: GroupId) -> Option<&mut Task> {
@@ -339,6 +351,11 @@ impl Cluster {
             let (_, stored) = store.generations().next()?;
             Some((stored.generation, stored.membership.as_ref()?.leader.clone()))
         });
+        if self.groups.has_layouts && matches!(request, Request::Commit(..)) {
+            for command in layouts::commands(self.now, &mut self.groups.rng) {
+                self.replicate(host, group, &mut running, UNKNOWN_PROPOSAL, command)?;
+            }
+        }
         self.groups.arrivals += 1;
         let Some(coordinated) = self.groups.all.get_mut(&group) else { return Ok(()) };
         let instances = &mut coordinated.instances;

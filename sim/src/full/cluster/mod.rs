@@ -181,7 +181,7 @@ impl Cluster {
             operators,
             managers,
             shown: Vec::new(),
-            groups: Groups::new(seed, &plan.groups),
+            groups: Groups::new(seed, &plan.groups, options.has_layouts()),
             cleaners,
             uploaders: Uploaders::new(seed, &plan, options.bucket_use(), options.mutant),
             transactions,

@@ -37,6 +37,14 @@ mutants! {
     TimeNeverGoesBack = 39, "time never goes back",
         workload: Applications, invariant: "X8", origin: "Redpanda #7626";
 
+    /// A group gets no offset in a partition that its topic has gained, so its consumers start at the end.
+    AddedPartitionSkipped = 320, "added partition skipped",
+        workload: Applications + Layouts, invariant: "X74", origin: "sarama #1739";
+
+    /// A group keeps an offset beyond the end of a recovered log, and skips the records that reuse the offsets.
+    OffsetBeyondRecoveryKept = 321, "offset beyond a recovery kept",
+        workload: Applications + Layouts, invariant: "X74", origin: "Flotilla's first recoveries";
+
     /// A row names a new segment, but its directory is never synced. A power cut can still take the whole file.
     DirectoryNotSynced = 81, "directory not synced",
         workload: Applications, invariant: "L4",

@@ -1,4 +1,4 @@
-//! A coordinator's store whose time never goes back, because it ignores the command to follow the clock.
+//! A coordinator's store that ignores a command, or a part of a command.
 
 use std::io::Read;
 
@@ -8,21 +8,45 @@ use bytes::Bytes;
 use raft_core::{LogId, SoftState};
 use raft_net::{Body, CannotApply, LogMachine, WriteState};
 
-pub(crate) struct IgnoresClock(pub(crate) GroupMachine);
+use crate::full::mutant::Mutant;
 
-impl LogMachine for IgnoresClock {
+/// Changes a command before the store applies it.
+type Mistake = fn(&mut Command);
+
+pub(crate) fn mistake(mutant: Mutant) -> Option<Mistake> {
+    match mutant {
+        Mutant::TimeNeverGoesBack => Some(|command| {
+            if *command == Command::FollowClock {
+                *command = Command::ForgetTopics { topics: Vec::new() };
+            }
+        }),
+        Mutant::AddedPartitionSkipped => Some(|command| {
+            if let Command::FollowTopics(layouts) = command {
+                layouts.iter_mut().for_each(|layout| layout.partitions = 1);
+            }
+        }),
+        Mutant::OffsetBeyondRecoveryKept => Some(|command| {
+            if let Command::FollowTopics(layouts) = command {
+                layouts.iter_mut().for_each(|layout| layout.epochs.clear());
+            }
+        }),
+        _ => None,
+    }
+}
+
+pub(crate) struct Misreads(pub(crate) GroupMachine, pub(crate) Mistake);
+
+impl LogMachine for Misreads {
     fn knows(&self, command: &[u8]) -> bool {
         self.0.knows(command)
     }
 
     fn apply(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
         let Body::Batch(bytes) = body else { return self.0.apply(id, body) };
-        let Some(entry) = Entry::from_bytes(bytes).filter(|entry| entry.command == Command::FollowClock)
-        else {
-            return self.0.apply(id, body);
-        };
-        let harmless = Entry { command: Command::ForgetTopics { topics: Vec::new() }, ..entry };
-        self.0.apply(id, &Body::Batch(harmless.to_bytes()))
+        let Some(mut entry) = Entry::from_bytes(bytes) else { return self.0.apply(id, body) };
+
+        (self.1)(&mut entry.command);
+        self.0.apply(id, &Body::Batch(entry.to_bytes()))
     }
 
     fn snapshot(&self) -> Option<WriteState> {
