@@ -69,10 +69,11 @@ def test_a_node_with_a_marker_founds_a_cluster_only_once(stage, start_node):
     assert marker.exists()
 
 
-def test_a_marker_that_cannot_be_written_stops_the_node(stage):
-    node = Node(stage, "--data-marker", stage.dir / "missing" / "has-data")
+@pytest.mark.parametrize("folder, remedy", [("missing", "this user can write to"), ("data", "on another volume")])
+def test_a_marker_that_cannot_work_stops_the_node(stage, folder, remedy):
+    node = Node(stage, "--data-marker", stage.dir / folder / "has-data", data=stage.dir / "data")
     node.launch()
     node.process.expect_exit(1)
 
     assert node.process.child.wait(WITHIN) == 1
-    assert "set data-marker to a file" in latest_log(node.process)
+    assert remedy in latest_log(node.process)
