@@ -212,6 +212,16 @@ invariants! {
     X65 = "an id has at most one unfinished job",
     /// Each change of a topic applies once, and only to the offsets that were committed before it.
     X74 = "a group skips no record of an added or recovered partition",
+    /// In the partitions that the cut lists, and in the offsets of the groups.
+    X80 = "a cut contains only committed transactions, each wholly or not at all",
+    /// And a healed cluster takes a cut.
+    X81 = "a cut contains every commit that was acknowledged before the cut began",
+    /// So cuts with the same id contain the same transactions.
+    X82 = "a cut contains all transactions of the cuts whose ids are not greater",
+    /// The cut is at least as new as any that a link has stored, and the groups get its offsets.
+    X83 = "a promoted standby shows exactly the transactions of one cut, and all copied plain records",
+    /// Such a consumer waits at the last stable offset until a cut contains the batch.
+    X84 = "a promotion hides no batch that a consumer with read_committed has seen",
     /// A cluster is new until a broker registers, or an operator decides on its access control.
     X85 = "a starting node closes a new cluster, and no other cluster",
     /// A link removes only these ACLs when its source revokes them.

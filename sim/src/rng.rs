@@ -28,6 +28,8 @@ pub enum Stream {
     Cleaners,
     /// What transactional producers and their brokers do, and the fate of their messages.
     Transactions,
+    /// When brokers take cuts and which leaders fail meanwhile, or what happens to a standby.
+    Cuts,
     /// The configs of share groups, and what their workers, leaders and operator do.
     Shares,
     /// The latencies and losses of the disk of one host, from 0.
@@ -62,6 +64,7 @@ impl From<Stream> for u64 {
             Stream::Moves => 10,
             Stream::Cleaners => 11,
             Stream::Transactions => 12,
+            Stream::Cuts => 13,
             Stream::Shares => 14,
             Stream::Disk(host) => 16 + host,
             Stream::Lanes => 15,

@@ -108,6 +108,20 @@ fn mistakes_in_transactions_are_found() {
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
+fn mistakes_in_cuts_are_found() {
+    assert_found(TRANSACTIONS, &[("m341", 0, "X8"), ("m345", 0, "X80"), ("m346", 0, "X80")]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_promoted_standby_ends_at_one_cut_unless_it_has_a_mistake() {
+    let (code, out) = sim(&["swarm", "--seeds", "0..4", "--workload", "links"]);
+    assert_eq!(code, Some(0), "{out}");
+    assert_found(0, &[("m348", 0, "X83"), ("m349", 0, "X83"), ("m350", 0, "X83"), ("m351", 0, "X84")]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
 fn groups_of_the_consumer_protocol_break_no_invariant_unless_they_have_a_mistake() {
     let (code, out) = sim(&["swarm", "--seeds", "848000000000..848000000005"]);
     assert_eq!(code, Some(0), "{out}");

@@ -9,6 +9,7 @@
 //! | `app`, `machine`, `worker` | the real state machines, and a model of each |
 //! | `oracle` | checks what the nodes send, store and apply; `journal` and `content` decode it |
 //! | `twins`, `leaders` | check that automatic changes of leaders leave no client worse off |
+//! | `standby` | checks the cuts of linked partitions, and their forced promotion |
 //! | `mutant` | known bugs that the oracle must find |
 //! | `report`, `trace`, `marks` | the result of a seed |
 
@@ -26,6 +27,7 @@ mod options;
 mod oracle;
 mod plan;
 mod report;
+mod standby;
 mod trace;
 mod twins;
 mod worker;

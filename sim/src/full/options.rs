@@ -78,6 +78,11 @@ impl RunOptions {
         self.mutant.map_or(mix(self.seed) & 2 == 0, |it| it.needs(Feature::Parts))
     }
 
+    pub(super) fn has_cuts(&self) -> bool {
+        self.chosen_workload() == Workload::Transactions
+            && self.mutant.map_or(mix(self.seed) & 48 != 0, |it| it.needs(Feature::Cuts))
+    }
+
     pub(super) fn bucket_use(&self) -> Option<BucketUse> {
         use BucketUse::{Compacted, Tiered, Transactional};
 

@@ -21,6 +21,7 @@ event       send>N / recv<N  a frame to or from node N     disk   a round of wri
             coord+ / coord-   the node coordinates a group of consumers, or not any more
             call / reply   a client's request and its answer; entry   a change for the log of the group
             mark   the marker of a transaction arrives at a participant
+            take / taken   a cut of the transactions begins or ends; standby   a step of a standby's history
 group       number.incarnation; 0.0 is the root group      detail terms as t3, entries as index@term
 ";
 

@@ -48,6 +48,8 @@ pub(crate) enum Feature {
     Database,
     /// A log is dropped as early as its readers allow.
     Trimming,
+    /// The cluster has feature level 15, and its brokers take cuts of the transactions.
+    Cuts,
     /// The group coordinator expires share groups.
     IdleShares,
     /// The group coordinator splits even small commands into parts.

@@ -3,11 +3,16 @@
 //!
 //! Nothing here trusts the coordinator or its names for transactions. Each write carries its own number into the log.
 
+mod cuts;
+
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use broker_core::record::Batch;
+use manager_metadata::PartitionId;
 use raft_core::GroupId;
 
+pub(crate) use self::cuts::CutJudge;
 use crate::full::plan::OFFSETS;
 use crate::invariant::{Checked, Invariant, Violation};
 
@@ -30,6 +35,15 @@ struct Write {
     participant: GroupId,
     /// Whether the marker that has ended it commits.
     is_committed: Option<bool>,
+    stored: Option<Stored>,
+}
+
+/// A write in the log of its participant.
+#[derive(Debug)]
+pub(super) enum Stored {
+    Batch(Batch),
+    /// A committed offset in an input to which each commit adds 1.
+    Position(PartitionId, i64),
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +62,7 @@ impl Register {
     /// A producer will write to a participant. Returns the number of the write.
     pub(crate) fn write(&mut self, transaction: usize, participant: GroupId) -> usize {
         self.transactions[transaction].writes.push(self.writes.len());
-        self.writes.push(Write { transaction, participant, is_committed: None });
+        self.writes.push(Write { transaction, participant, is_committed: None, stored: None });
         self.writes.len() - 1
     }
 
@@ -61,6 +75,10 @@ impl Register {
     pub(crate) fn told(&mut self, transaction: usize, is_committed: bool) -> Checked {
         self.transactions[transaction].told = Some(is_committed);
         self.check(transaction, false)
+    }
+
+    pub(super) fn stored(&mut self, write: usize, stored: Stored) {
+        self.writes[write].stored = Some(stored);
     }
 
     /// A marker in the log of a participant ends a write.

@@ -13,7 +13,7 @@ use broker_core::service::transaction::{Marker, Txn};
 use manager_metadata::PartitionId;
 
 use super::faulty::transactions::KeepsPending;
-use super::transactions::SharedRegister;
+use super::transactions::{SharedRegister, Stored};
 use super::{Effect, Hosted, Model, Readers, Verdict, demand, encode, groups};
 use crate::full::mutant::Mutant;
 use crate::invariant::Invariant;
@@ -119,6 +119,9 @@ impl Offsets {
                 !commit || input == Input::Free || logged.offset == committed.offset + 1,
                 "commits {logged:?} after {committed:?}, so a record of {input:?} is not processed once"
             );
+            if commit && input != Input::Free {
+                self.register.borrow_mut().stored(write, Stored::Position(input.partition(), logged.offset));
+            }
             if commit && logged.place > committed.place {
                 *committed = logged;
             }

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use broker_core::partition::cleaner::Policy;
 use broker_core::partition::{AgeProducers, BeginPass, Command, Keep, PartitionMachine};
-use broker_core::record::{BatchHeader, ControlBatch, Offset};
+use broker_core::record::{BatchHeader, Batches, ControlBatch, Offset};
 use broker_core::service::{CompactionStatus, PartitionView, ProducerIdentity};
 use bytes::Bytes;
 use raft_net::LogMachine;
@@ -17,7 +17,7 @@ use raft_net::LogMachine;
 use super::compaction::Ledger;
 use super::faulty::transactions::FaultyParticipant;
 use super::partition::{Batch, Shared};
-use super::transactions::SharedRegister;
+use super::transactions::{SharedRegister, Stored};
 use super::{Effect, Hosted, Model, Readers, Verdict, demand, encode};
 use crate::full::mutant::Mutant;
 use crate::invariant::Invariant;
@@ -104,6 +104,9 @@ impl Consumers {
             let write = header.base_timestamp as usize;
             demand!(self.written.insert(write), "has write {write} twice, the second time at {offsets:?}");
             self.open.entry(header.producer_id).or_default().push((write, offsets));
+
+            let batch = Batches::new(batch.clone()).flatten().next().ok_or("has a batch that is cut off")?;
+            self.register.borrow_mut().stored(write, Stored::Batch(batch));
         }
         Ok(())
     }

@@ -137,6 +137,7 @@ impl Cluster {
         let waker = Waker::from(Arc::new(Wakes(self.executor.shared.clone(), id)));
         loop {
             self.show_leaders();
+            self.show_commits(place);
             let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
             let effects = std::mem::take(&mut self.executor.shared.lock().effects);
             effects.into_iter().try_for_each(|effect| effect(self))?;

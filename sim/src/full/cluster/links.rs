@@ -40,7 +40,7 @@ pub(super) struct Peers {
     pub(super) io: Io,
     pub(super) host: usize,
     ids: Vec<NodeId>,
-    has_relays: bool,
+    relays: Vec<NodeId>,
     routes: Arc<Mutex<Routes>>,
     leaders: Arc<Mutex<BTreeMap<GroupId, NodeId>>>,
     serve: Serve,
@@ -50,6 +50,13 @@ impl Links {
     pub(super) fn new(seed: u64) -> Self {
         let number = mix(!seed);
         Self { cut: number.is_multiple_of(4).then_some(number / 4), ..Self::default() }
+    }
+}
+
+impl Peers {
+    /// The same links, of a broker that is connected to only these other hosts.
+    pub(super) fn connected_to(self, hosts: &[usize]) -> Self {
+        Self { relays: hosts.iter().map(|host| self.ids[*host]).collect(), ..self }
     }
 }
 
@@ -64,8 +71,7 @@ impl Network for Peers {
     }
 
     fn connections(&self) -> Connections {
-        let relays = self.ids.iter().copied().filter(|id| self.has_relays && *id != self.id()).collect();
-        Connections { live: self.ids.clone(), relays }
+        Connections { live: self.ids.clone(), relays: self.relays.clone() }
     }
 
     fn leaders(&self, groups: &[GroupId]) -> Vec<Option<NodeId>> {
@@ -82,9 +88,13 @@ impl Network for Peers {
         let to = self.ids.iter().position(|id| *id == to).expect("it is a host");
         let (call, receiver) = calls::Call::from_bytes(&call).expect("a call of this version");
         let response = self.io.ask(move |it, respond| {
-            let kind = if matches!(call, calls::Call::Join(_)) { Call::Join } else { Call::Mark };
+            let kind = match call {
+                calls::Call::Join(_) => Call::Join,
+                calls::Call::Cut(_) => Call::Cut,
+                _ => Call::Mark,
+            };
             let timeout = it.transactions.habits.call_time * (1 + Micros::from(receiver == Receiver::Relay));
-            let is_cut = it.lasting_cut().is_some_and(|cut| cut == (from, to) || cut == (to, from));
+            let is_cut = it.has_lasting_cut(from, to);
             let serve = move |it: &mut Cluster, respond| {
                 if is_cut { Ok(()) } else { serve(it, to, call, receiver, respond) }
             };
@@ -105,8 +115,9 @@ impl Cluster {
         if std::mem::replace(process, place) != place {
             *routes = Arc::default();
         }
-        let ids = self.hosts.iter().map(|host| host.id()).collect();
-        Peers { io, host, ids, has_relays, routes: routes.clone(), leaders: links.leaders.clone(), serve }
+        let ids: Vec<NodeId> = self.hosts.iter().map(|host| host.id()).collect();
+        let relays = ids.iter().copied().filter(|id| has_relays && *id != ids[host]).collect();
+        Peers { io, host, ids, relays, routes: routes.clone(), leaders: links.leaders.clone(), serve }
     }
 
     /// A future is about to be polled.
@@ -119,6 +130,11 @@ impl Cluster {
             let leader = self.route(group);
             self.transactions.links.leaders.lock().insert(group, self.hosts[leader].id());
         }
+    }
+
+    /// Whether all calls between these two hosts are lost.
+    pub(super) fn has_lasting_cut(&self, from: usize, to: usize) -> bool {
+        self.lasting_cut().is_some_and(|cut| cut == (from, to) || cut == (to, from))
     }
 
     /// Two neighbours, if there is a third host.

@@ -11,6 +11,8 @@ mod connections;
 mod consumers;
 mod coordinators;
 mod copies;
+mod cut_host;
+mod cuts;
 mod disks;
 mod events;
 mod executor;
@@ -66,6 +68,7 @@ use crate::full::options::RunOptions;
 use crate::full::oracle::Oracle;
 use crate::full::plan::{Death, Micros, PARTITIONS, Plan};
 use crate::full::report::Summary;
+use crate::full::standby;
 use crate::full::trace::Trace;
 use crate::full::workload::Workload;
 use crate::invariant::{Checked, Invariant, Violation};
@@ -75,6 +78,7 @@ use cleaners::Cleaners;
 use clients::What;
 use coordinators::Groups;
 use copies::Copies;
+use cuts::Cuts;
 use events::Event;
 use executor::Executor;
 use healing::Healing;
@@ -115,6 +119,9 @@ pub(crate) struct Cluster {
     cleaners: Cleaners,
     uploaders: Uploaders,
     transactions: Transactions,
+    cuts: Cuts,
+    /// Whether the histories of a [standby] come first.
+    has_standby: bool,
     shares: Shares,
     subscribers: Subscribers,
     idle_shares: IdleShares,
@@ -185,6 +192,8 @@ impl Cluster {
             cleaners,
             uploaders: Uploaders::new(seed, &plan, options.bucket_use(), options.mutant),
             transactions,
+            cuts: Cuts::new(seed, options.has_cuts()),
+            has_standby: workload == Workload::Links,
             shares,
             subscribers: Subscribers::new(seed, options.has_parts()),
             idle_shares: IdleShares::new(seed, options.has_idle_shares()),
@@ -220,6 +229,9 @@ impl Cluster {
             self.start_producers();
             self.after(Place::Client, 0, Self::keep_fetching);
         }
+        if self.cuts.is_on {
+            self.after(Place::Client, 0, Self::keep_cutting);
+        }
         if self.plan.has_subscribers() {
             self.start_subscribers();
             self.start_idle_shares();
@@ -242,7 +254,10 @@ impl Cluster {
     }
 
     fn run_to_end(mut self) -> Summary {
-        let mut checked = Ok(());
+        let mut checked = match self.has_standby {
+            true => standby::check(self.summary.seed, self.mutant, &mut self.trace, &mut self.summary.marks),
+            false => Ok(()),
+        };
         while checked.is_ok() && !self.summary.is_healed {
             let Some((at, event)) = self.queue.pop_until(Micros::MAX) else { break };
             self.now = self.now.max(at);

@@ -78,6 +78,11 @@ impl Cluster {
         C::runtimes(self).get_mut(&host).filter(|runtime| runtime.place == place)
     }
 
+    /// The coordinator on a host, to look at.
+    pub(super) fn running<C: Hosted>(&mut self, host: usize) -> Option<&C> {
+        Some(self.runtime::<C>(host)?.running.as_mut()?.coordinator())
+    }
+
     /// The epoch of the coordinator on a host.
     pub(super) fn serving<C: Hosted>(&mut self, host: usize) -> Result<LeaderEpoch, CoordinatorError> {
         let runtime = self.runtime::<C>(host).ok_or(CoordinatorError::NotCoordinator)?;

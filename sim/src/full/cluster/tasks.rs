@@ -39,6 +39,8 @@ pub(super) enum Call {
     Request,
     Join,
     Mark,
+    /// Never served twice. The network delivers a call at most once, and `take` repeats none.
+    Cut,
 }
 
 pub(super) struct Task {
@@ -108,8 +110,11 @@ impl Cluster {
     ) {
         let then = Rc::new(Cell::new(Some(then)));
         let end = move |it: &mut Self, answer| then.take().map_or(Ok(()), |then| then(it, answer));
-        let is_repeated = self.transactions.rng.chance(self.transactions.habits.repeated);
-        let [there, back] = self.transactions.habits.slow[call as usize];
+        let (habits, rng) = (&self.transactions.habits, &mut self.transactions.rng);
+        let (is_repeated, [there, back]) = match call {
+            Call::Cut => (false, [self.cuts.slow; 2]),
+            _ => (rng.chance(habits.repeated), habits.slow[call as usize]),
+        };
         for copy in 0..=u8::from(is_repeated) {
             let (serve, end) = (serve.clone(), end.clone());
             let respond: Then<T> = Box::new(move |it, answer| {

@@ -5,6 +5,7 @@
 //! | `producers`, `fetchers` | the clients |
 //! | `txn_requests` | what stands for Kafka's protocol |
 //! | `txn_steps`, `txn_host` | run the real steps of a broker, and do their I/O |
+//! | `cuts`, `cut_host` | the same for the cuts of backups and links |
 //! | `executor`, `runtimes`, `tasks`, `links` | what that runs on |
 
 use std::collections::BTreeMap;
@@ -163,7 +164,7 @@ impl Cluster {
                 return hangs(group, format!("has transactions that do not end: {open}"));
             }
         }
-        Ok(())
+        self.cuts.check_progress()
     }
 
     /// The history is over, and all replicas agree.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use broker_coordinators::calls::{Call, Network, Receiver};
-use broker_coordinators::group::{self, GroupCoordinator};
+use broker_coordinators::group::{self, GroupCoordinator, GroupReader};
 use broker_coordinators::transaction::store::{Granted, Refusal};
 use broker_coordinators::transaction::{
     Join, Joined, Reply, Request, TransactionCoordinator as Coordinator, TransactionHost, TransactionStore,
@@ -17,7 +17,7 @@ use broker_core::clock::Clock;
 use broker_core::participant::{Begin, MarkerCount};
 use broker_core::partition::{Answer, PartitionState, Step, UseTransactions};
 use broker_core::service::Leadership;
-use broker_core::service::group::GroupError;
+use broker_core::service::group::{GroupError, GroupName};
 use broker_core::service::transaction::{Protocol, TransactionError, TransactionalId, Txn, TxnProducer};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -52,6 +52,8 @@ pub(super) struct Broker {
     peers: Peers,
     /// Whose request it works on, if any.
     sender: Option<Sender>,
+    /// `None` unless the cluster takes cuts.
+    groups: Option<GroupReader>,
 }
 
 #[async_trait]
@@ -132,6 +134,10 @@ impl TransactionHost for Broker {
         counting.await
     }
 
+    fn needs_transactional_mark(&self, _: GroupId, group: &GroupName) -> bool {
+        self.groups.as_ref().is_some_and(|groups| groups.read(|store| store.lacks_transactional_mark(group)))
+    }
+
     async fn commit_in_groups(&self, group: GroupId, request: group::Request) -> Result<(), GroupError> {
         let host = self.peers.host;
         if self.sender.as_ref().is_some_and(Sender::is_lost) {
@@ -159,7 +165,7 @@ fn made_up(mutant: Option<Mutant>, join: &Join, error: TransactionError) -> Opti
 impl Cluster {
     /// The process on a host.
     pub(super) fn broker(&mut self, host: usize, sender: Option<Sender>) -> Broker {
-        Broker { peers: self.peers(host, Self::answer_call), sender }
+        Broker { peers: self.peers(host, Self::answer_call), sender, groups: self.groups_to_mark(host) }
     }
 
     fn answer_call(&mut self, host: usize, call: Call, receiver: Receiver, respond: Then<Bytes>) -> Checked {

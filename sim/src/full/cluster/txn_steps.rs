@@ -46,6 +46,8 @@ impl Hosted for Coordinator {
 
     fn proposes(cluster: &mut Cluster, command: &Command) {
         cluster.summary.marks.hit_if(matches!(command, Command::TimeOut(..)), Mark::TransactionTimedOut);
+        cluster.cuts.brokers.proposed_commits +=
+            u64::from(matches!(command, Command::End { commit: true, .. }));
     }
 
     fn started(cluster: &mut Cluster, host: usize, epoch: LeaderEpoch) -> Checked {

@@ -432,6 +432,34 @@ mutants! {
     NoCallThroughThirdBroker = 175, "no call through a third broker",
         workload: Transactions, invariant: "X15", origin: "decision 10, on one broken link";
 
+    /// A cut reads the partitions while only some of them have the marker of a commit.
+    PauseSkipsMarkers = 340, "pause skips the markers",
+        workload: Transactions + Cuts, invariant: "X80, X81", origin: "the design of cuts";
+
+    /// A pause ends early, and the coordinator vouches for the cut although it has proposed commits since.
+    CommitsNotCompared = 341, "commits not compared",
+        workload: Transactions + Cuts, invariant: "X80, X82", origin: "the design of cuts";
+
+    /// A deposed transaction coordinator vouches for a cut, while its successor commits.
+    CoordinatorEpochNotConfirmed = 342, "coordinator's epoch not confirmed",
+        workload: Transactions + Cuts, invariant: "X80, X81, X82", origin: "the design of cuts";
+
+    /// A cut takes the part of a partition from a deposed leader, which lacks the newest markers.
+    PartitionEpochNotConfirmed = 343, "partition's epoch not confirmed",
+        workload: Transactions + Cuts, invariant: "X80, X81", origin: "the design of cuts";
+
+    /// A cut takes the offsets from a deposed group coordinator, so an exactly-once program would repeat work.
+    OffsetsEpochNotConfirmed = 344, "group coordinator's epoch not confirmed",
+        workload: Transactions + Cuts, invariant: "X80", origin: "the design of cuts";
+
+    /// A partition reports only its end, so a cut contains the first batches of open transactions.
+    OpenTransactionsNotListed = 345, "open transactions not listed",
+        workload: Transactions + Cuts, invariant: "X80", origin: "the design of cuts";
+
+    /// A group that commits in transactions is not marked, so a cut has the output without the offsets.
+    GroupNotMarked = 346, "group not marked as transactional",
+        workload: Transactions + Cuts, invariant: "X80", origin: "the design of cuts";
+
     /// A leader that is cut off from the managers archives a record without a letter, or before a raised limit.
     OldGroupConfigsTrusted = 176, "old group configs trusted",
         workload: Shares, invariant: "X19", origin: "KIP-1191, on the archiving state";
@@ -495,6 +523,34 @@ mutants! {
     /// A link that was away for longer than delete.retention.ms goes on.
     MissedTombstonesIgnored = 193, "missed tombstones ignored",
         workload: Links, invariant: "X28", origin: "the design of links";
+
+    /// A link stores a cut although a copy lacks some of its batches.
+    CutStoredBeforeReached = 347, "cut stored before it is reached",
+        workload: Links, invariant: "X83", origin: "the design of cuts";
+
+    /// A link confirms a cut in one copy before another copy has prepared the cut.
+    ConfirmedBeforeAllPrepared = 348, "confirmed before all have prepared",
+        workload: Links, invariant: "X83", origin: "the design of cuts";
+
+    /// A promotion chooses its cut before it freezes the copies, and a link confirms a newer cut meanwhile.
+    PromotedWithoutFreeze = 349, "promoted without the freeze",
+        workload: Links, invariant: "X83", origin: "the design of cuts";
+
+    /// A promotion ends each copy at its own confirmed cut, although another copy has confirmed a newer cut.
+    EachCopyEndsAtItsOwnCut = 350, "each copy ends at its own cut",
+        workload: Links, invariant: "X83", origin: "the design of cuts";
+
+    /// A consumer with read_committed reads a copy up to its high watermark.
+    UnstableCopiesServed = 351, "unstable copies served",
+        workload: Links, invariant: "X84", origin: "the design of cuts";
+
+    /// The snapshot of a copy lacks its cuts.
+    SnapshotWithoutCuts = 352, "snapshot without cuts",
+        workload: Links, invariant: "X83, X84", origin: "the design of cuts";
+
+    /// A copy misses a confirmation, and drops that cut after many later cuts that the link could only prepare.
+    MissedConfirmationNotRepeated = 353, "missed confirmation not repeated",
+        workload: Links, invariant: "X83", origin: "the design of cuts";
 
     /// A read of a tiered record begins at the first batch that the log has.
     LogReadBelowLocalStart = 194, "log read below the local start",

@@ -1,0 +1,144 @@
+//! Brokers take cuts while the producers run, as their backups and links would ask them to (X80 to X82).
+//!
+//! Attempts overlap. Around some attempts, a leader is isolated, freezes or dies.
+
+use broker_coordinators::transaction::cut::{self, Cut, CutError};
+
+use super::cut_host::Brokers;
+use super::tasks::Place;
+use super::{Cluster, Event};
+use crate::full::app::transactions::CutJudge;
+use crate::full::marks::Mark;
+use crate::full::plan::{Death, Fault, Manner, Micros, PARTITIONS, Shape, Victim};
+use crate::invariant::{Checked, Invariant, Violation};
+use crate::rng::{Rng, Stream};
+
+const MS: Micros = 1_000;
+/// The longest time between two attempts while a struck leader may not know that it is deposed.
+const HURRIED: Micros = 40 * MS;
+
+pub(super) struct Cuts {
+    /// Whether the cluster has feature level 15.
+    pub(super) is_on: bool,
+    rng: Rng,
+    /// The longest time between two attempts.
+    period: Micros,
+    /// The chances in a thousand that a call is slow, and that a leader is struck around an attempt.
+    pub(super) slow: u64,
+    strikes: u64,
+    hurried_until: Micros,
+    pub(super) brokers: Brokers,
+    judge: CutJudge,
+    attempts: u64,
+    /// The latest attempt that has returned a cut.
+    succeeded: u64,
+    /// Whether an attempt that began after the faults has returned a cut of all partitions.
+    has_final_cut: bool,
+}
+
+impl Cuts {
+    pub(super) fn new(seed: u64, is_on: bool) -> Self {
+        let mut rng = Rng::new(seed, Stream::Cuts);
+
+        Self {
+            is_on,
+            period: rng.between(100, 600) * MS,
+            slow: if rng.chance(500) { rng.below(300) } else { 5 },
+            strikes: if rng.chance(750) { rng.below(200) } else { 0 },
+            rng,
+            hurried_until: 0,
+            brokers: Brokers::default(),
+            judge: CutJudge::default(),
+            attempts: 0,
+            succeeded: 0,
+            has_final_cut: false,
+        }
+    }
+
+    /// A healed cluster takes a cut.
+    pub(super) fn check_progress(&self) -> Checked {
+        match self.is_on && !self.has_final_cut {
+            true => Err(Violation::new(Invariant::X81, "no cut succeeds after the faults")),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Cluster {
+    /// Begins one attempt after the other, until one has succeeded in the healed cluster.
+    pub(super) fn keep_cutting(&mut self) -> Checked {
+        let cuts = &mut self.cuts;
+        if cuts.has_final_cut {
+            return Ok(());
+        }
+
+        let is_calm = self.now >= cuts.hurried_until;
+        if is_calm && self.healing.is_none() && cuts.rng.chance(cuts.strikes) {
+            self.strike_leader();
+        }
+
+        let cuts = &mut self.cuts;
+        let pause = cuts.rng.below(if self.now < cuts.hurried_until { HURRIED } else { cuts.period });
+        self.after(Place::Client, pause, Self::keep_cutting);
+
+        let host = self.cuts.rng.below(self.hosts.len() as u64) as usize;
+        self.soon(self.place(host), move |it| it.take_cut(host));
+        Ok(())
+    }
+
+    fn strike_leader(&mut self) {
+        let rng = &mut self.cuts.rng;
+        let victim = Victim::Leader(rng.any());
+        let lasts = rng.between(200, 800) * MS;
+        let fault = match rng.below(4) {
+            0 => Fault::Crash { victim, death: Death::Kill, down: lasts, dies_again: None },
+            1 => Fault::Pause { victim, lasts },
+            // The followers elect another leader at once, and the calls still reach the old leader.
+            _ => Fault::Partition { victim, shape: Shape::Isolate, manner: Manner::Reset, lasts },
+        };
+
+        let at = self.now + rng.below(20 * MS);
+        self.cuts.hurried_until = at + lasts;
+        self.schedule(at, Event::Fault(fault));
+    }
+
+    fn take_cut(&mut self, host: usize) -> Checked {
+        self.cuts.attempts += 1;
+        let attempt = self.cuts.attempts;
+        let acknowledged = self.transactions.register.borrow().acknowledged();
+        let is_healed = self.healing.is_some();
+        let elections = self.oracle.progress().1;
+
+        // A broker calls only the brokers to which it is connected.
+        let mut connected: Vec<usize> = (0..self.hosts.len()).collect();
+        connected.retain(|other| self.hosts[*other].process.is_some() && !self.has_lasting_cut(host, *other));
+        connected.retain(|other| *other != host && (is_healed || self.cuts.rng.chance(900)));
+
+        self.note(host, "take", None, attempt, || format!("attempt {attempt}"));
+        let broker = self.cut_broker(host, &connected);
+        self.spawn(host, async move { cut::take(&broker, attempt).await }, move |it, taken| {
+            it.note(host, "taken", None, u64::from(taken.is_ok()), || describe(attempt, &taken));
+            let Ok(cut) = taken else { return Ok(()) };
+
+            let marks = &mut it.summary.marks;
+            marks.hit_if(!acknowledged.is_empty() && !is_healed, Mark::CutTaken);
+            marks.hit_if(
+                cut.partitions.values().any(|it| !it.cut.open.is_empty()),
+                Mark::CutInOpenTransaction,
+            );
+            marks.hit_if(it.cuts.succeeded > attempt, Mark::CutOvertaken);
+            marks.hit_if(it.oracle.progress().1 > elections, Mark::CutDuringElection);
+
+            it.cuts.succeeded = it.cuts.succeeded.max(attempt);
+            it.cuts.has_final_cut |= is_healed && cut.partitions.len() == PARTITIONS.len();
+            it.cuts.judge.judge(&it.transactions.register.borrow(), &cut, &acknowledged)
+        })
+    }
+}
+
+fn describe(attempt: u64, taken: &Result<Cut, CutError>) -> String {
+    match taken {
+        Ok(cut) => format!("attempt {attempt}: {cut:?}"),
+        Err(error) => format!("attempt {attempt} fails: {error}"),
+    }
+}
