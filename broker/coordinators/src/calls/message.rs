@@ -10,10 +10,10 @@ use raft_core::{GroupId, LogIndex, NodeId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::cut::CutCall;
 use super::progress;
 use crate::coordinator::encode;
 use crate::share::{UseQuestion, UseReport};
-use crate::transaction::cut::CutCall;
 use crate::transaction::{Join, Joined};
 
 const JOIN: u8 = 0;

@@ -6,10 +6,13 @@
 //! - `routes`: the direct link, or a third broker as a relay.
 
 mod caller;
+mod cut;
 mod message;
 mod progress;
 mod routes;
 
 pub use caller::{Caller, Connections, Network, Way, ask};
+pub use cut::CutCall;
+pub(crate) use cut::CutStep;
 pub use message::{BatchPart, Call, KnownLeader, ProgressQuestion, Receiver, RecoveryQuestion, Response};
 pub use routes::Routes;

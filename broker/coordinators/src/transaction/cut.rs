@@ -27,7 +27,7 @@ use raft_core::{GroupId, NodeId, Time};
 use serde::{Deserialize, Serialize};
 
 use super::pause::PAUSE_MAX;
-use crate::calls::{Call, Network, Response, ask};
+use crate::calls::{Call, CutCall, CutStep as Step, Network, Response, ask};
 use crate::coordinator::encode;
 
 /// How long the leaders of one broker may take to confirm their epochs, and how many do so at a time.
@@ -116,25 +116,6 @@ pub trait CutHost: Send + Sync {
 
     /// Whether a majority confirms, after this call, that the broker leads the group in this epoch.
     async fn confirm(&self, group: GroupId, epoch: LeaderEpoch, timeout: Duration) -> bool;
-}
-
-/// A call about one attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CutCall {
-    /// A random number.
-    attempt: u64,
-    step: Step,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Step {
-    Pause,
-    ReadOffsets,
-    ReadPartitions,
-    Finish,
-    /// Asks for the encoded readings from this byte on.
-    NextPage(usize),
-    Cancel,
 }
 
 /// The readings of one broker.

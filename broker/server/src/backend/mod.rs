@@ -32,6 +32,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use broker_coordinators::transaction::cut::Attempts;
 use broker_core::record::LeaderEpoch;
 use broker_core::service::{
     BrokerSettings, Catalog, ClusterInfo, Security, SecurityError, TopicInfo, TopicKey,
@@ -62,7 +63,6 @@ use crate::listeners::Listeners;
 use crate::pace::Pace;
 use crate::replicas::registry::Registry;
 use crate::share::state::Shares;
-use crate::transactions::cuts::Cuts;
 
 /// How long clients of a broker that has just started wait for its first answers, at most.
 const CATCH_UP: Duration = Duration::from_secs(1);
@@ -78,7 +78,9 @@ pub struct ClusterBackend {
     pub(crate) peer_calls: PeerCalls,
     kafka_ports: KafkaPorts,
     pub(crate) transfers: Transfers,
-    pub(crate) cuts: Cuts,
+    /// The cuts in which this broker takes part, and when it may take its own next cut.
+    pub(crate) cut_attempts: Mutex<Attempts>,
+    pub(crate) next_cut_at: tokio::sync::Mutex<Option<Instant>>,
     remote_leaders: RemoteLeaders,
     history: Mutex<History>,
     producing: Producing,
@@ -124,7 +126,8 @@ impl ClusterBackend {
             peer_calls: PeerCalls::new(client.clone()),
             kafka_ports: KafkaPorts::new(settings.id, this.clone(), kafka_certificates),
             transfers: Transfers::default(),
-            cuts: Cuts::default(),
+            cut_attempts: Mutex::default(),
+            next_cut_at: tokio::sync::Mutex::default(),
             remote_leaders: RemoteLeaders::default(),
             history: Mutex::default(),
             producing: Producing::new(client.handle().clone()),

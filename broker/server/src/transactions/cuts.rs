@@ -29,14 +29,6 @@ const REST_FACTOR: u32 = 9;
 const REST_MIN: Duration = Duration::from_millis(50);
 const REST_MAX: Duration = Duration::from_secs(5);
 
-/// The cuts in which this broker takes part.
-#[derive(Default)]
-pub(crate) struct Cuts {
-    attempts: Mutex<Attempts>,
-    /// When this broker may take its next cut.
-    next_at: tokio::sync::Mutex<Option<Instant>>,
-}
-
 impl ClusterBackend {
     /// Takes a cut in which every partition is known to this broker's metadata, or is deleted.
     pub(crate) async fn cut(&self) -> Result<Cut, String> {
@@ -44,7 +36,7 @@ impl ClusterBackend {
             return Err("cuts need feature level 15: upgrade all managers and brokers".to_owned());
         }
 
-        let mut next_at = self.cuts.next_at.lock().await;
+        let mut next_at = self.next_cut_at.lock().await;
         sleep_until(next_at.unwrap_or_else(Instant::now)).await;
         let begun = Instant::now();
         // The caller may give up meanwhile.
@@ -100,7 +92,7 @@ impl CutHost for Host<'_> {
     }
 
     fn attempts(&self) -> &Mutex<Attempts> {
-        &self.0.cuts.attempts
+        &self.0.cut_attempts
     }
 
     fn transaction_coordinators(&self) -> Vec<GroupId> {

@@ -5,7 +5,7 @@
 //! - `cuts` does the same for cuts, and takes them for the backup and for links.
 //! - `markers` and `limits` run beside each coordinator. `metrics` and `stalls` tell the operator.
 
-pub(crate) mod cuts;
+mod cuts;
 pub(crate) mod host;
 mod limits;
 pub(crate) mod markers;
