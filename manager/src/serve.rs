@@ -15,7 +15,7 @@ use flotilla_ops::http::{ConnectionLimits, HttpServer};
 use flotilla_ops::listen::is_on_network;
 use flotilla_ops::task::BackgroundTasks;
 use manager_metadata::machine::{MetadataMachine, MetadataView};
-use manager_metadata::{FeatureLevel, ManagerClient, join};
+use manager_metadata::{FeatureLevel, ManagerClient, clock, join};
 use raft_core::{GroupId, NodeId};
 use raft_net::{ClusterRole, Founders, HostPort, NodeBuilder, NodeConfig, NodeHandle, Trust};
 use tokio::sync::watch;
@@ -248,6 +248,7 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
     };
     let peer_addr = handle.address();
     let reassignment = reassign::Latest::default();
+    let manager_ids = managers.ids().collect();
     let cluster_view = view_source(managers, handle.clone(), view.clone(), reassignment.clone());
     let history = events::History::default();
     let client = ManagerClient::new(handle.clone(), view.clone());
@@ -274,6 +275,8 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
         }
     };
     let tasks = BackgroundTasks::default();
+    tasks.spawn("cluster time", clock::follow(&client, manager_ids));
+    tasks.spawn("calls for the clock", clock::answer_calls(handle.clone()));
     tasks.spawn("catch-up", catch_up(client.clone(), closes_new_cluster, current));
     tasks.spawn("admin token", token.keep_current());
     tasks.spawn("events", events::watch(client.clone(), cluster_view, history));

@@ -18,6 +18,7 @@ use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::log_level;
 use flotilla_ops::task::{self, BackgroundTasks};
 use futures_util::future::{BoxFuture, join_all};
+use manager_metadata::clock;
 use manager_metadata::configs::ConfigValues;
 use manager_metadata::join::follow_log_level;
 use manager_metadata::{
@@ -188,6 +189,7 @@ impl Broker {
             stopping.clone(),
         );
         let tasks = BackgroundTasks::default();
+        tasks.spawn("cluster time", clock::follow(&client, config.managers.ids().collect()));
         tasks.spawn("reconciler", reconciler.run());
         tasks.spawn("open transactions", transactions::metrics::watch(registry.clone()));
         tasks.spawn("calls of brokers", calls::serve::run(backend.clone()));
@@ -466,6 +468,7 @@ async fn serve_once_known(
         let is_known = known.await.is_ok();
         if is_known {
             backend.catch_up().await;
+            clock::await_agreement().await;
             await_listeners(&client, &backend.listeners).await;
             config_file::await_report(&client, &cluster_configs).await;
         }

@@ -4,6 +4,7 @@ use broker_gateway::Gateway;
 use broker_gateway_admin::GroupMonitor;
 use broker_kafka::Port;
 use flotilla_ops::expiry::CertificateFindings;
+use manager_metadata::clock;
 use manager_metadata::finding::Finding;
 use manager_metadata::usage::Usage;
 
@@ -56,6 +57,8 @@ impl Findings {
         findings.problems.extend(registry.overdue.problems());
         findings.problems.extend(cleaner.problems());
         findings.problems.extend(backend.shares.setbacks.problems());
+        findings.problems.extend(clock::problem().map(Finding::general));
+        findings.notices.extend(clock::notice().map(Finding::general));
         findings.add_ports(backend, port);
         findings.notices.extend(registry.stalls.notice(&metadata));
         findings.notices.extend(groups.notice());

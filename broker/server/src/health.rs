@@ -18,6 +18,7 @@ use flotilla_ops::metrics::{self, MetricsText};
 use flotilla_ops::ready::has_caught_up;
 use flotilla_ops::rounds;
 use manager_metadata::alerts::Alerts;
+use manager_metadata::clock;
 use manager_metadata::finding::{Finding, Subject};
 use manager_metadata::{FeatureLevel, Partition, RegisterBrokerRefused};
 use raft_core::{Fault, GroupId, NodeId};
@@ -229,6 +230,7 @@ impl Monitor {
             load.queues.sort_unstable();
         }
         metrics::add_node(&mut page, handle, load.as_ref());
+        page.float(clock::SKEW_METRIC, clock::SKEW_HELP, clock::skew_seconds());
         self.capacity.add_metrics(&mut page);
         self.port.add_metrics(&mut page);
         self.sqs.add_metrics(&mut page);

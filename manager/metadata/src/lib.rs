@@ -10,6 +10,7 @@
 //! | where new partitions go | [`placement`] |
 //! | what happens when a broker is lost, drains or joins | [`reassign`] |
 //! | how a node registers, and what it reports | [`join`], [`alerts`], [`finding`], [`disks`] |
+//! | which time the nodes use | [`clock`] |
 //! | how a principal is authenticated, and then authorized | [`auth`], [`access`] |
 #![forbid(unsafe_code)]
 
@@ -18,6 +19,7 @@ pub mod alerts;
 pub mod auth;
 pub mod client;
 pub mod client_load;
+pub mod clock;
 pub mod config_history;
 pub mod disks;
 pub mod finding;

@@ -7,11 +7,11 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use flotilla_ops::http::query;
 use manager_metadata::alerts::Alerts;
+use manager_metadata::clock::now_ms;
 use manager_metadata::{Demotion, ManagerClient};
 use raft_core::NodeId;
 
 use super::brokers::answer;
-use crate::events::now_ms;
 
 const DEFAULT_SECONDS: u64 = 3_600;
 /// A partition on a dead broker lacks a replica for as long.

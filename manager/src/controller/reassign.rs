@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use flotilla_ops::rounds;
 use manager_metadata::alerts::Alerts;
+use manager_metadata::clock::now_ms;
 use manager_metadata::reassign::balance::Reorder;
 use manager_metadata::reassign::demotions::Demotions;
 use manager_metadata::reassign::offsets::{self, Growth};
@@ -24,7 +25,6 @@ use parking_lot::RwLock;
 use raft_core::{GroupId, ReplicaId};
 use tokio::time::Instant;
 
-use crate::events::now_ms;
 use crate::status::reassignments::{NextMove, ReassignmentReport};
 use crate::status::reorders::{Decision, Reorders, evened_out};
 use crate::status::{preview, reports};

@@ -211,11 +211,6 @@ async fn look_again_and_again(client: ManagerClient, cluster_view: ViewSource, h
     }
 }
 
-/// The wall clock, in milliseconds since 1970.
-pub(crate) fn now_ms() -> i64 {
-    (now_us() / 1_000) as i64
-}
-
 fn now_us() -> u64 {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since_1970.as_micros()).unwrap_or(u64::MAX)

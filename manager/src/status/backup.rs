@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use flotilla_ops::input::{time, units};
 use manager_metadata::alerts::{Alerts, Coverage};
+use manager_metadata::clock;
 use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -41,7 +42,7 @@ impl BackupStatus {
         let point = reports.iter().map(|report| (*report)?.recovery_point_ms).min().flatten();
         let point = point.filter(|_| is_led && is_covered);
 
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let now = Duration::from_millis(clock::now_ms().unsigned_abs());
         let timeline = view.metadata.timeline().id;
         Some(Self {
             recovery_point_ms: point,

@@ -6,6 +6,7 @@ use axum::Router;
 use axum::routing::get;
 use flotilla_ops::http::guard::readable;
 use flotilla_ops::metrics::{MetricsText, add_node, load};
+use manager_metadata::clock;
 use raft_net::NodeHandle;
 
 use super::view::{ClusterView, ViewSource};
@@ -115,6 +116,7 @@ pub(crate) fn routes(handle: NodeHandle, view: ViewSource) -> Router {
         let mut page = MetricsText::default();
         page.healthy(view.health().is_ok());
         add_node(&mut page, &handle, load.as_ref());
+        page.float(clock::SKEW_METRIC, clock::SKEW_HELP, clock::skew_seconds());
         add_cluster(&mut page, &view, &handle);
         page
     };

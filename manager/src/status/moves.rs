@@ -2,6 +2,7 @@
 
 use flotilla_ops::input::units::show_size;
 use flotilla_ops::table::count;
+use manager_metadata::clock::now_ms;
 use manager_metadata::reassign::balance::Imbalance;
 use manager_metadata::reassign::progress::MoveProgress;
 use manager_metadata::{BrokerId, Demotion};
@@ -10,7 +11,6 @@ use raft_net::CopyRate;
 use super::pins;
 use super::reorders::evened_out;
 use super::view::ClusterView;
-use crate::events::now_ms;
 
 /// What the status and a waiting drain say while `replica.copy.rate` is 0.
 pub(crate) const PAUSED: &str = "all copies are paused, because replica.copy.rate is 0, so no lost replica is \

@@ -7,6 +7,7 @@ use std::time::Duration;
 use flotilla_ops::expiry::CertificateFindings;
 use flotilla_ops::rounds;
 use manager_metadata::alerts::Alerts;
+use manager_metadata::clock;
 use manager_metadata::finding::Finding;
 use manager_metadata::{Broker, FeatureLevel, ManagerClient};
 use raft_core::{GroupId, NodeId};
@@ -47,8 +48,9 @@ pub(crate) fn decisions(handle: &NodeHandle) -> impl Iterator<Item = Decision> {
 }
 
 fn own(handle: &NodeHandle) -> Alerts {
-    let CertificateFindings { problems, notices, expired, has_refused_files } =
+    let CertificateFindings { problems, mut notices, expired, has_refused_files } =
         CertificateFindings::of(handle);
+    notices.extend(clock::notice());
     let general = |texts: Vec<String>| texts.into_iter().map(Finding::general).collect();
 
     Alerts {

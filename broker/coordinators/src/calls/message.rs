@@ -1,4 +1,5 @@
 //! What brokers ask of each other. A call is a byte for its kind, and then its fields in postcard. So never reorder fields.
+//! The kind 120 is taken by [`manager_metadata::clock`].
 
 use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::ActiveProducer;

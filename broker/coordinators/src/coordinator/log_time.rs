@@ -1,8 +1,8 @@
 //! The clock of a replicated log.
 
 use core::time::Duration;
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use manager_metadata::clock;
 use serde::{Deserialize, Serialize};
 
 /// A time in the log, in milliseconds since 1970. The leader stamps each entry with its own clock. The state machine
@@ -11,10 +11,9 @@ use serde::{Deserialize, Serialize};
 pub struct LogTime(u64);
 
 impl LogTime {
-    /// The wall clock of this node. Only leaders use it, never the state machine.
+    /// The cluster time. Only leaders use it, never the state machine.
     pub fn now() -> Self {
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Self(u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX))
+        Self(clock::now_ms().unsigned_abs())
     }
 
     /// The time `millis` milliseconds after the beginning of 1970.

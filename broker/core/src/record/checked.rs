@@ -7,8 +7,6 @@
 //! The largest timestamp in the header is never trusted. Retention and searches by time rely on it, so the broker
 //! computes it from the records before it appends a batch.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use bytes::{Bytes, BytesMut};
 
 use super::compressed::{self, CHECKED_BYTES};
@@ -26,12 +24,6 @@ use super::walk::renumbered;
 
 /// How many invalid records of a batch an error lists. Each takes more bytes in the response than in the request.
 pub(super) const LISTED_MAX: usize = 256;
-
-/// The wall clock of this node, in milliseconds since 1970. No state machine may use it.
-pub fn now_ms() -> i64 {
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX)
-}
 
 /// A valid batch from a client.
 #[derive(Clone, Debug, PartialEq, Eq)]

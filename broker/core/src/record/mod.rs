@@ -49,7 +49,7 @@ pub mod timestamp;
 mod walk;
 
 pub use checked::CheckedBatch;
-pub use checked::{Validated, now_ms};
+pub use checked::Validated;
 pub use chunk::{CHUNK_BYTES, Chunk};
 pub use compression::Compression;
 pub use content::{Content, contents};
@@ -64,6 +64,7 @@ pub use job_size::OWN_HEADER_BYTES;
 pub use join::join_small;
 pub use lookup::{Located, first_at_or_after, newest};
 pub use lookup::{first_from, newest_from};
+pub use manager_metadata::clock::now_ms;
 pub use patch::patch;
 pub(crate) use patch::patch_epochs;
 pub use position::{LeaderEpoch, Offset};

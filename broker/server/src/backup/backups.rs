@@ -13,6 +13,7 @@ use broker_bucket::{Cache, ClusterFolder, Moment};
 use broker_core::partition::{PartitionReader, RemoteTier, Retention};
 use broker_core::record::{LeaderEpoch, Offset, now_ms};
 use bytes::Bytes;
+use manager_metadata::clock;
 use manager_metadata::configs::JobRetention;
 use manager_metadata::configs::cluster::bucket::{ERASURE_DEADLINE_MS, UNDO_WINDOW_MS};
 use manager_metadata::{FeatureLevel, Metadata, Topic};
@@ -177,8 +178,10 @@ impl Bucket {
     }
 
     pub(super) fn keep(&self, metadata: &Metadata) -> Keep {
+        let undo_ms = metadata.cluster_number(&UNDO_WINDOW_MS).try_into().unwrap_or(self.tuning.sweep_ms);
+
         Keep {
-            undo_ms: metadata.cluster_number(&UNDO_WINDOW_MS).try_into().unwrap_or(self.tuning.sweep_ms),
+            undo_ms: if clock::is_confirmed() { undo_ms } else { u64::MAX },
             erasure_ms: metadata.cluster_number(&ERASURE_DEADLINE_MS).unsigned_abs(),
         }
     }

@@ -19,8 +19,6 @@ use super::backups::{Backups, Bucket, PartitionBackup};
 /// A recovery point is late after so many intervals, and this time more.
 const LATE_INTERVALS: u64 = 3;
 const LATE_MS: u64 = 120_000;
-/// From this difference between two clocks on, the status has a notice.
-const SKEW_MS: u64 = 60_000;
 
 /// All times are in milliseconds since 1970.
 #[derive(Debug, Default)]
@@ -231,13 +229,6 @@ impl Backups {
             );
             Some(Finding { text, subjects: name.subjects.clone() })
         });
-        let skew = published.skew.filter(|(_, skew_ms)| *skew_ms >= SKEW_MS).map(|(peer, skew_ms)| {
-            format!(
-                "has a clock that is at least {} s ahead of the clock of broker {peer}. The recovery point follows the slower \
-                 clock. Synchronise the clocks",
-                skew_ms / 1_000
-            )
-        });
         let cut = published.cut_ms.filter(|_| late.is_none() && published.failure.is_none()).and_then(|time_ms| {
             let minutes = u64::try_from(now_ms() - time_ms).ok().filter(|age_ms| *age_ms > late_ms)? / 60_000;
             let why = published.cut_failure.as_deref().unwrap_or("a partition has no leader, or its backup is behind");
@@ -262,9 +253,7 @@ impl Backups {
                 count(expiry.shared_with.len(), "other timeline")
             )
         });
-        late.into_iter()
-            .chain([skew, cut, future, suspended].into_iter().flatten().map(Finding::general))
-            .collect()
+        late.into_iter().chain([cut, future, suspended].into_iter().flatten().map(Finding::general)).collect()
     }
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText, metadata: &Metadata) {

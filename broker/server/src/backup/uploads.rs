@@ -15,6 +15,7 @@ use broker_core::service::{CommittedRead, PartitionError, PartitionRead, ReadLim
 use bytes::Bytes;
 use flotilla_ops::{rounds, task};
 use manager_metadata::ManagerClient;
+use manager_metadata::clock;
 use raft_net::Outcome;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
@@ -41,6 +42,7 @@ pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
     let permits = Arc::new(Semaphore::new(PERMITS as usize));
     let uploads = Arc::new(Uploads { client, registry, permits, attempts: 1.into() });
     let Some(bucket) = &uploads.registry.backups.bucket else { return };
+    clock::await_agreement().await;
 
     let mut ticks = rounds::every(TICK);
     let mut running = JoinSet::new();

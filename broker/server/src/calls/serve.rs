@@ -6,6 +6,7 @@ use broker_coordinators::calls::{Call, Receiver, Response, Way};
 use broker_coordinators::transaction::{cut, markers, participant};
 use broker_core::service::Partitions;
 use flotilla_ops::task;
+use manager_metadata::clock;
 use raft_core::NodeId;
 use raft_net::IncomingCall;
 use tokio::task::JoinSet;
@@ -30,6 +31,10 @@ pub(crate) async fn run(backend: Arc<ClusterBackend>) {
 }
 
 async fn serve(backend: Arc<ClusterBackend>, incoming: IncomingCall) {
+    if let Some(response) = clock::answer(backend.handle(), incoming.request()) {
+        return backend.handle().respond(incoming, response).await;
+    }
+
     let Some((call, receiver)) = Call::from_bytes(incoming.request()) else { return };
     let response = answer(&backend, incoming.caller(), call, receiver).await;
     backend.handle().respond(incoming, response.to_bytes()).await;

@@ -16,6 +16,7 @@ use broker_core::service::{CompactionStatus, PartitionError, PartitionRead, Read
 use bytes::Bytes;
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::rounds;
+use manager_metadata::clock;
 use manager_metadata::finding::Finding;
 use manager_metadata::{ManagerClient, Metadata};
 use parking_lot::Mutex;
@@ -180,7 +181,7 @@ impl Cleaner {
                     uncleanable.add(*group, cause);
                 }
                 let job = schedule.due(reader.state(), policy, &self.tuning, now_ms());
-                due.extend(job.map(|job| (job.urgency(), *group)));
+                due.extend(job.filter(|_| clock::is_confirmed()).map(|job| (job.urgency(), *group)));
             }
         }
         self.report.lock().uncleanable = uncleanable;

@@ -6,6 +6,7 @@ use broker_core::record::now_ms;
 use bytes::Bytes;
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::table::count;
+use manager_metadata::clock;
 use manager_metadata::finding::Finding;
 use raft_core::GroupId;
 
@@ -13,6 +14,10 @@ use super::record_partitions::{RecordPartition, RecordPartitions};
 
 /// The commands that forget the ids whose window has passed.
 pub(super) fn expiry(partitions: &RecordPartitions) -> Vec<(GroupId, Bytes)> {
+    if !clock::is_confirmed() {
+        return Vec::new();
+    }
+
     let now_ms = now_ms();
     let due = partitions.led().filter_map(|RecordPartition { topic, group, reader, .. }| {
         reader.state().deduplication_usage(now_ms)?;

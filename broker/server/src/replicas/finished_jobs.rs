@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use broker_client::Client;
 use broker_client::groups::{GroupOffsets, GroupSummary};
 use broker_core::partition::{Command, Retention, Upkeep};
-use broker_core::record::{LeaderEpoch, Offset, now_ms};
+use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::PartitionRead;
 use broker_core::service::share::REDRIVE_INFIX;
 use broker_gateway::Gateway;
@@ -18,6 +18,7 @@ use bytes::Bytes;
 use flotilla_ops::input::units::show_size;
 use flotilla_ops::table::printable;
 use manager_metadata::Metadata;
+use manager_metadata::clock;
 use manager_metadata::configs::{JobRetention, sqs};
 use manager_metadata::finding::Finding;
 use raft_core::{GroupId, NodeId};
@@ -246,7 +247,9 @@ fn older_than(partition: &RecordPartition, age_ms: u64) -> Offset {
         // Also a job that was cancelled long before its timestamp.
         return reader.watch().borrow().high_watermark;
     }
-    reader.state().start_for(Retention { bytes: None, ms: Some(age_ms) }, now_ms()).unwrap_or(Offset::ZERO)
+
+    let retention = Retention { bytes: None, ms: Some(age_ms) };
+    reader.state().start_for(retention, clock::expiry_ms()).unwrap_or(Offset::ZERO)
 }
 
 /// The consumer group that has read the least of a partition. A group without an offset there has read nothing.

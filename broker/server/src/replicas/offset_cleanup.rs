@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use broker_coordinators::coordinator::LogTime;
 use broker_coordinators::group::{GroupReader, GroupRuntime, GroupStore, RETENTION};
+use manager_metadata::clock;
 use manager_metadata::{FeatureLevel, ManagerClient, TopicId};
 use tokio::time::timeout;
 
@@ -31,7 +32,7 @@ pub(super) async fn run(runtime: GroupRuntime, reader: GroupReader, client: Mana
         let interval = SEARCH_INTERVAL_MAX.min(retention / SEARCHES_PER_RETENTION);
         let interval = if has_more { LOOK_INTERVAL } else { interval };
         // The clock may have been set back.
-        let is_due = now.since(searched_at).max(searched_at.since(now)) >= interval;
+        let is_due = clock::is_confirmed() && now.since(searched_at).max(searched_at.since(now)) >= interval;
         if is_due {
             let old = reader.read(|store| store.expirable(now, retention, CLEANED_AT_ONCE));
             (searched_at, has_more) = (now, old.len() == CLEANED_AT_ONCE);

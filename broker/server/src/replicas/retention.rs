@@ -14,6 +14,7 @@ use broker_core::service::PartitionRead;
 use bytes::Bytes;
 use flotilla_ops::rounds;
 use flotilla_ops::task;
+use manager_metadata::clock;
 use manager_metadata::usage::Usage;
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
 use raft_core::GroupId;
@@ -71,6 +72,8 @@ impl FreeSpace {
 
 /// Deletes old records until the node stops.
 pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>, mut queues: FinishedJobs) {
+    clock::await_agreement().await;
+
     let (mut ticks, mut replicas, mut next_round) = (rounds::every(TICK), Replicas::new(), Instant::now());
     let mut space = FreeSpace::default();
     let mut observing = Pace::default();
@@ -198,11 +201,11 @@ fn tiering(partitions: &RecordPartitions, registry: &Registry, handle: &NodeHand
 
 /// The commands that keep track of the age of producers, for the partitions that this broker leads.
 fn aging(partitions: &RecordPartitions) -> impl Iterator<Item = (GroupId, Bytes)> {
-    let is_known = partitions.metadata.level() >= FeatureLevel::CLUSTER_CONFIGS;
+    let may_age = partitions.metadata.level() >= FeatureLevel::CLUSTER_CONFIGS && clock::is_confirmed();
     let policy = ProducerPolicy::of(&partitions.metadata);
     let now_ms = now_ms();
 
-    partitions.led().filter(move |_| is_known).filter_map(move |RecordPartition { group, reader, .. }| {
+    partitions.led().filter(move |_| may_age).filter_map(move |RecordPartition { group, reader, .. }| {
         let high_watermark = reader.watch().borrow().high_watermark;
         Some((*group, reader.state().aging_due(policy, high_watermark, now_ms)?.to_bytes()))
     })
@@ -222,7 +225,7 @@ pub(crate) fn producer_usage(metadata: &Metadata, registry: &Registry) -> Usage 
 
 /// The partitions that this broker leads and that have old records.
 fn due<'a>(partitions: &'a RecordPartitions, replicas: &Replicas) -> Vec<(&'a RecordPartition, Expired)> {
-    let (now, now_ms) = (Instant::now(), now_ms());
+    let (now, now_ms) = (Instant::now(), clock::expiry_ms());
     let due = partitions.led().filter_map(|partition| {
         let (upkeep, expiry) = replicas.get(&partition.group)?;
         let settled =

@@ -11,6 +11,7 @@ use broker_core::record::LeaderEpoch;
 use broker_core::service::group::{GroupError, GroupName};
 use flotilla_ops::rounds;
 use futures_util::future::join_all;
+use manager_metadata::clock;
 use manager_metadata::configs::cluster::groups::GROUP_SHARE_EXPIRATION_MS;
 use manager_metadata::groups::GroupChange;
 use manager_metadata::{FeatureLevel, InternalTopic, Metadata, Topic};
@@ -78,7 +79,7 @@ impl ClusterBackend {
             expiry.hear(broker, heard_at, report);
         }
         let (now, wall) = (runtime.with(|_, now| now).ok()?, LogTime::now());
-        let expiration = expiration(metadata).unwrap_or(Duration::MAX);
+        let expiration = expiration(metadata).filter(|_| clock::is_confirmed()).unwrap_or(Duration::MAX);
         let stored = &partition.read_local(|store| store.share_uses().clone());
         let due = expiry.end_round(Round { now, wall, expiration, groups, stored }, |group| {
             let partitions = topics_of(metadata, group).flat_map(|topic| &topic.partitions);

@@ -13,6 +13,7 @@ use broker_core::share::{
     Archiving, DeadLetters, DelayMemory, Dropped, LONGEST_VOLATILE_LOCK, Settle, ShareConfigs, ShareHost,
     Work,
 };
+use manager_metadata::clock;
 use manager_metadata::{FeatureLevel, Metadata, Topic};
 use raft_core::GroupId;
 use raft_net::Outcome;
@@ -52,7 +53,7 @@ impl ShareHost for Host {
     fn job_expiry(&self) -> Option<Duration> {
         let metadata = self.backend.upgrade()?.metadata();
         let (topic, _) = metadata.partition_of(self.group)?;
-        let expiry_ms = metadata.job_retention(topic)?.expiry_ms?;
+        let expiry_ms = metadata.job_retention(topic)?.expiry_ms.filter(|_| clock::is_confirmed())?;
 
         metadata.topic_configs(topic).expires().then(|| Duration::from_millis(expiry_ms))
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use broker_coordinators::coordinator::LogTime;
 use broker_coordinators::transaction::{Settings, TransactionReader, TransactionRuntime};
+use manager_metadata::clock;
 use manager_metadata::configs::ConfigDef;
 use manager_metadata::configs::cluster::transactions::{
     TRANSACTION_COORDINATOR_MAX_BYTES, TRANSACTION_MAX_TIMEOUT_MS, TRANSACTIONAL_ID_EXPIRATION_MS,
@@ -37,7 +38,7 @@ pub(super) async fn keep(
         let (is_resized, has_expired) = reader.read(|store| {
             let is_resized =
                 metadata.level() >= FeatureLevel::CLUSTER_CONFIGS && store.bytes_max() != bytes_max;
-            (is_resized, store.has_expired(LogTime::now(), expiration))
+            (is_resized, clock::is_confirmed() && store.has_expired(LogTime::now(), expiration))
         });
         drop(metadata);
         let _ = runtime.with(|coordinator, _| {

@@ -17,6 +17,8 @@ from cluster import Cluster, ThreeNodes
 from raw_client import BROKER_RESOURCE, Client, Refused
 from report import Report
 from stage import run
+from stores import metric
+from until import until
 
 from . import census
 
@@ -68,6 +70,7 @@ def _live(cluster: Cluster, clock: Clock, report: Report) -> None:
         time.sleep(max(0, evening - time.monotonic()))
         days.append(census.take(cluster, client))
         clock.move(DAY)
+        until("the cluster time follows", lambda: not any(metric(cluster, "flotilla_clock_skew_seconds")), 60)
         if len(days) % CYCLE_DAYS == 0:
             figures = (f"{name[8:]} {value:.0f}" for name, value in days[-1].items() if name.startswith("node 1"))
             report.say(f"day {len(days)}, node 1: {'; '.join(figures)}")
