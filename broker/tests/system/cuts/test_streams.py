@@ -40,7 +40,7 @@ INPUT = "streams-transfers"
 LEDGER = "streams-ledger"
 CHANGELOG = "streams-balances-changelog"
 PARTITIONS = 2
-TRANSFERS_PER_SECOND = 50
+TRANSFERS_PER_SECOND = 20
 LAST_TRANSFERS = 20
 
 
@@ -95,11 +95,13 @@ def _play(case: Case, report: Report, libraries: str, luck: random.Random) -> No
 
     streams = Streams(source, libraries)
     transfers = random_transfers(random.Random(luck.random()))
+    source.produce(INPUT, next(transfers))
+    streams.wait_booked("Streams books the first transfer", {"0"})
+
+    # The loads begin only now, so that Streams starts quickly and without a backlog.
     customers = PythonProducer(source.bootstrap, INPUT, transfers, TRANSFERS_PER_SECOND)
     customers.start()
-
     with Bank(source) as bank:
-        streams.wait_booked("Streams books the first transfer", {"0"})
         bank.work()
         source.wait_backed_up()
         standby.wait_shown(bank)
