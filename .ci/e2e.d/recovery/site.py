@@ -25,6 +25,8 @@ from .contents import Pair, Partition, read_topic
 
 # The timestamp with which ListOffsets asks for the start of the local log.
 EARLIEST_LOCAL = -4
+# The exit code of a node whose stop has not completed the backup.
+INCOMPLETE_BACKUP = 75
 # For each node, the port of each listener.
 Ports = dict[int, dict[str, int]]
 
@@ -93,10 +95,14 @@ class Site:
         self.wait_caught_up()
         return self
 
-    def stop(self, *nodes: int) -> None:
-        """Stops these nodes cleanly. The default is all nodes."""
+    def stop(self, *nodes: int) -> list[int]:
+        """Stops these nodes one after the other, and returns their exit codes. The default is all nodes."""
+        codes = []
         for node in nodes or self.nodes:
-            self.nodes[node].terminate(WITHIN)
+            # Many tests stop a node while its bucket fails, or while a transaction is open.
+            self.nodes[node].expect_exit(INCOMPLETE_BACKUP)
+            codes.append(self.nodes[node].terminate(WITHIN))
+        return codes
 
     def restart(self, *nodes: int) -> None:
         self.stop(*nodes)

@@ -4,7 +4,7 @@
 //! own copy of the metadata lists it and names the leaders. Until then, clients can connect, but their requests wait.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -28,12 +28,14 @@ use raft_core::ReplicaId;
 use raft_net::{Certificates, DiskHooks, HostPort, NodeBuilder, NodeConfig, NodeHandle, open_files};
 use raft_wal::RealFs;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::backend::{ClusterBackend, Reach, reassignments, remote_leaders};
 use crate::backup::backups::Backups;
 use crate::backup::checkpoint::CheckpointFile;
+use crate::backup::completion::{self, IncompleteBackup};
 use crate::backup::{states, uploads};
 use crate::capacity::Capacity;
 use crate::config::{BrokerConfig, Exposure, StartBrokerError};
@@ -51,8 +53,13 @@ use crate::{address_check, calls, config_file, join, transactions};
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
 /// How long a broker that stops waits for the responses to HTTP requests in flight.
 const LAST_HTTP_ANSWERS: Duration = Duration::from_secs(1);
-/// The time for the snapshots of a stop. With the other steps, it stays within the 30 seconds that service managers allow.
+/// The time for the snapshots of a stop.
 const LAST_SNAPSHOTS: Duration = Duration::from_secs(12);
+/// The backup must be complete this long after a stop has begun.
+const BACKUP_DEADLINE: Duration = Duration::from_secs(20);
+/// The snapshots end this long after a stop has begun. With the stop of a manager, that fits into the 30 seconds that
+/// service managers allow.
+const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(25);
 /// How long a starting broker keeps its clients waiting until the metadata has the addresses of its listeners.
 const FIRST_ADVERTISEMENT: Duration = Duration::from_secs(5);
 /// How long a stopping broker may take to hand its partitions over.
@@ -75,6 +82,7 @@ pub struct Broker {
     /// The server for [`BrokerConfig::http`] comes first.
     http: Vec<HttpServer>,
     gateway: Arc<Gateway>,
+    stop_begun: OnceLock<Instant>,
     stopping: CancellationToken,
     /// The task that serves Kafka clients. Ends after `stopping` is cancelled.
     serving: AbortOnDropHandle<()>,
@@ -196,6 +204,7 @@ impl Broker {
         tasks.spawn("uploads", uploads::run(client.clone(), registry.clone()));
         tasks.spawn("state files", states::run(backend.clone(), checkpoint));
         tasks.spawn("retention", retention::run(client.clone(), registry, FinishedJobs::new(&own_gateway)));
+        tasks.spawn("stopping brokers", completion::keep_noting_brokers(backend.clone()));
         tasks.spawn("share-partitions", backend.clone().keep_share_partitions());
         tasks.spawn("log cleaner", cleaner.clone().run());
         tasks.spawn("replication throttles", crate::replicas::throttles::run(client.clone()));
@@ -247,6 +256,7 @@ impl Broker {
             config_file,
             http,
             gateway: own_gateway,
+            stop_begun: OnceLock::new(),
             stopping,
             serving,
             tasks,
@@ -341,32 +351,74 @@ impl Broker {
     /// seconds at most. Call it before [`Broker::stop`] if other brokers go on: their clients then need not wait for an
     /// election.
     pub async fn hand_over(&self) {
-        let start = tokio::time::Instant::now();
-        let orderly = balance::before_shutdown(&self.client, &self.backend.shares);
-        let metadata = self.backend.metadata();
-        let announcing = announce_stop(self.handle(), &metadata, &self.backend.peer_calls);
-        let _ = tokio::join!(tokio::time::timeout(ORDERLY_HANDOVERS, orderly), announcing);
+        let start = Instant::now();
+        let is_handing_over = &self.registry().backups.is_handing_over;
+        is_handing_over.send_replace(true);
 
+        let orderly = balance::before_shutdown(&self.client, &self.backend.shares);
+        let _ = tokio::join!(tokio::time::timeout(ORDERLY_HANDOVERS, orderly), self.begin_stop());
         self.backend.shares.stop_deliveries().await;
-        let left = self.handle().hand_over(HANDING_OVER.saturating_sub(start.elapsed())).await;
-        if left > 0 {
-            tracing::info!(left, "stop: no other broker can lead these partitions");
+
+        if !completion::ends_all_majorities(&self.backend) {
+            let left = self.handle().hand_over(HANDING_OVER.saturating_sub(start.elapsed())).await;
+            if left > 0 {
+                tracing::info!(left, "stop: no other broker can lead these partitions");
+            }
         }
+        is_handing_over.send_replace(false);
+    }
+
+    /// Announces the stop to the other brokers, unless that has happened. Returns when the stop has begun.
+    async fn begin_stop(&self) -> Instant {
+        if let Some(begun) = self.stop_begun.get() {
+            return *begun;
+        }
+        let begun = *self.stop_begun.get_or_init(Instant::now);
+
+        completion::note_stop(&self.backend, self.handle().id());
+        announce_stop(self.handle(), &self.backend.metadata(), &self.backend.peer_calls).await;
+        begun
+    }
+
+    /// As [`Broker::stop`], but first completes the backup of the partitions that lose their majority with this broker.
+    ///
+    /// # Errors
+    /// If that has failed, or was not done 20 seconds after the stop began. The broker has stopped all the same.
+    pub fn back_up_and_stop(mut self) -> BoxFuture<'static, Result<(), IncompleteBackup>> {
+        Box::pin(async move {
+            let begun = self.begin_stop().await;
+            self.finish_http().await;
+
+            let backed_up = completion::before_stop(&self.backend, begun + BACKUP_DEADLINE).await;
+            self.stop_node(begun).await;
+            backed_up
+        })
     }
 
     /// Stops the broker. It reads no more requests, has two seconds to answer those in flight, takes the snapshots
     /// that shorten its next start, and finishes its writes to disk.
-    pub async fn stop(self) {
+    pub async fn stop(mut self) {
+        let begun = Instant::now();
+        self.finish_http().await;
+        self.stop_node(begun).await;
+    }
+
+    async fn finish_http(&mut self) {
         // The running jobs of a partition that no other broker has taken over continue after the restart.
         self.backend.shares.stop_deliveries().await;
         // A broken connection ends some workers, so requests get their responses while the partitions serve.
-        let drained = join_all(self.http.into_iter().map(|http| http.drain(LAST_HTTP_ANSWERS)));
+        let drained = join_all(self.http.drain(..).map(|http| http.drain(LAST_HTTP_ANSWERS)));
         self.gateway.stopping.cancel();
         drained.await;
+    }
+
+    async fn stop_node(self, begun: Instant) {
         self.stopping.cancel();
         self.backend.resign();
         let _ = tokio::time::timeout(LAST_ANSWERS, self.serving).await;
-        self.client.handle().prepare_restart(LAST_SNAPSHOTS).await;
+
+        let time_left = SNAPSHOT_DEADLINE.saturating_sub(begun.elapsed());
+        self.client.handle().prepare_restart(LAST_SNAPSHOTS.min(time_left)).await;
         self.client.handle().stop().await;
         self.tasks.stop().await;
     }

@@ -36,6 +36,7 @@ mod transactions;
 pub use backend::ClusterBackend;
 pub use backend::topic_defaults::{DEFAULT_COORDINATORS, DEFAULT_REPLICAS, TopicDefaults};
 pub use backup::backups::{BackupConfig, DEFAULT_BACKUP_INTERVAL};
+pub use backup::completion::IncompleteBackup;
 pub use broker::Broker;
 pub use config::{BrokerConfig, Exposure, StartBrokerError};
 pub use config_file::CONFIG_FILE_DELAY;

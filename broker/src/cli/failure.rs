@@ -14,17 +14,24 @@ pub struct Failure {
     what: String,
     hint: Option<String>,
     quiet: bool,
+    code: u8,
 }
 
 impl Failure {
     /// `what` says what happened and why, in one sentence without a full stop.
     pub fn new(what: impl Into<String>) -> Self {
-        Self { what: what.into(), hint: None, quiet: false }
+        Self { what: what.into(), hint: None, quiet: false, code: 1 }
     }
 
     /// Adds what to do about it.
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
+        self
+    }
+
+    /// Replaces the exit code 1.
+    pub(super) fn code(mut self, code: u8) -> Self {
+        self.code = code;
         self
     }
 
@@ -38,7 +45,7 @@ impl Failure {
         if let Some(hint) = self.hint {
             note!("Hint: {}", printable(&hint));
         }
-        ExitCode::FAILURE
+        ExitCode::from(self.code)
     }
 }
 
@@ -57,7 +64,7 @@ impl From<io::Error> for Failure {
     /// enough.
     fn from(error: io::Error) -> Self {
         let quiet = error.kind() == io::ErrorKind::BrokenPipe;
-        Self { what: format!("cannot write the result: {error}"), hint: None, quiet }
+        Self { quiet, ..Self::new(format!("cannot write the result: {error}")) }
     }
 }
 

@@ -21,6 +21,9 @@ use raft_net::Trust;
 use super::args::ServeArgs;
 use super::failure::Failure;
 
+/// The exit code after a stop that has not completed the backup: `EX_TEMPFAIL` of `sysexits.h`.
+const INCOMPLETE_BACKUP: u8 = 75;
+
 /// Runs `server` as all that this process does, and prints its error.
 pub fn as_server(
     (format, level): (LogFormat, Option<LogLevel>),
@@ -82,17 +85,23 @@ pub async fn ended(broker: &Broker) -> Result<(), Failure> {
     }
 }
 
-/// Stops a broker. It hands its partitions over first, unless it has failed.
+/// Stops a broker. It hands its partitions over and completes the backup first, unless it has failed.
 ///
 /// # Errors
-/// That of `ended`.
+/// That of `ended`, or if the backup is not complete.
 pub async fn finish(broker: Broker, ended: Result<(), Failure>) -> Result<(), Failure> {
     tracing::info!("serve: stopping");
-    if ended.is_ok() {
-        broker.hand_over().await;
+    if ended.is_err() {
+        broker.stop().await;
+        return ended;
     }
-    broker.stop().await;
-    ended
+
+    broker.hand_over().await;
+    broker.back_up_and_stop().await.map_err(|why| {
+        Failure::new(why.to_string())
+            .code(INCOMPLETE_BACKUP)
+            .hint("the disks have lost nothing. Keep them, because the backup continues after the next start")
+    })
 }
 
 /// A decommissioned broker has not failed, so a service manager should not start it again.

@@ -55,7 +55,13 @@ pub(crate) async fn run(config: &DevConfig, id: NodeId, options: NodeOptions) ->
     let _ = reports.try_send(Report::Listening);
 
     let ended = Supervised { config, node: &node, reports, topics }.serve(orders, asked, stop).await;
-    node.stop().await;
+    match node {
+        Node::Broker(broker) if ended.is_ok() => {
+            return broker.back_up_and_stop().await.map_err(|why| DevError::Ended(why.to_string()));
+        }
+        Node::Broker(broker) => broker.stop().await,
+        Node::Manager(manager) => manager.stop().await,
+    }
     ended
 }
 
@@ -96,13 +102,6 @@ impl Node {
         match self {
             Self::Broker(broker) => broker.hand_over().await,
             Self::Manager(manager) => manager.hand_over().await,
-        }
-    }
-
-    async fn stop(self) {
-        match self {
-            Self::Broker(broker) => broker.stop().await,
-            Self::Manager(manager) => manager.stop().await,
         }
     }
 }

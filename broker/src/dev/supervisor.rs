@@ -23,7 +23,7 @@ use super::roster::Roster;
 use super::{DevConfig, DevError, READY_WITHIN};
 
 /// How long the brokers may take to stop, and then the managers.
-const STOP_WITHIN: Duration = Duration::from_secs(10);
+const STOP_WITHIN: Duration = Duration::from_secs(30);
 /// How long a manager that is to be killed or paused has to tell its client so.
 const LAST_ANSWER: Duration = Duration::from_millis(200);
 
@@ -300,7 +300,11 @@ impl<F: Fn(NodeId) -> Command> Supervisor<F> {
     }
 
     /// Stops all nodes. Brokers first, so that they still reach the managers while they answer their last requests.
-    pub(crate) async fn stop(mut self) {
+    ///
+    /// # Errors
+    /// If a node has failed to stop cleanly, for example because the backup is not complete. All nodes have ended.
+    pub(crate) async fn stop(mut self) -> Result<(), DevError> {
+        let mut failure = None;
         for role in [Role::Broker, Role::Manager] {
             let nodes = self.roster.nodes().iter().filter(|node| node.role == role);
             let stopping = nodes.filter_map(|node| Some((node, self.processes.remove(&node.id)?)));
@@ -308,12 +312,19 @@ impl<F: Fn(NodeId) -> Command> Supervisor<F> {
             stopping.iter_mut().for_each(|(_, process)| process.begin_stop());
             let deadline = Instant::now() + STOP_WITHIN;
             for (node, mut process) in stopping {
-                if timeout_at(deadline, process.ended()).await.is_err() {
-                    say(&format!("{node} did not stop within {STOP_WITHIN:?}, and is being killed"));
-                    let _ = process.kill();
-                }
+                let ended = timeout_at(deadline, process.ended()).await;
+                let why = match ended.map(|ended| ended.status.ok().and_then(|status| status.code())) {
+                    Ok(None | Some(0)) => continue,
+                    Ok(Some(_)) => format!("{node} did not stop cleanly: see its last lines above"),
+                    Err(_) => {
+                        let _ = process.kill();
+                        format!("{node} did not stop within {STOP_WITHIN:?}, and was killed")
+                    }
+                };
+                failure.get_or_insert(DevError::Ended(why));
             }
         }
+        failure.map_or(Ok(()), Err)
     }
 }
 

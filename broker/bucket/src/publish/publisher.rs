@@ -240,13 +240,23 @@ impl Publisher {
             || self.has_later_file(&folder).await?
             // A prune writes its file before it deletes the evidence above, so this check comes last.
             || folder.is_pruned().await.map_err(failed("GET"))?;
+        if cluster.is_recovered {
+            folder.note_recovery().await.map_err(failed("request"))?;
+        }
         if is_shared {
             return self.branch(host, cluster).await;
         }
 
+        folder.describe(cluster.parent).await.map_err(failed("request"))?;
+        if let Some(left) = self.checkpoint.timeline.filter(|left| *left != cluster.timeline) {
+            folder
+                .note_arrival(left, self.me.broker, self.checkpoint.tick)
+                .await
+                .map_err(failed("request"))?;
+        }
+
         // Of two clones that claim the timeline at the same time, at least one sees the claim of the other.
         self.checkpoint.timeline = Some(cluster.timeline);
-        folder.describe(cluster.parent).await.map_err(failed("request"))?;
         let claim = self.next_head(host, &heads, false).await?;
         folder.write_head(&claim, &heads).await.map_err(failed("PUT"))?;
         let session = Session::new(folder, marker, claim, &heads);

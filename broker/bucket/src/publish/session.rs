@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use broker_core::partition::TimelineId;
 use parking_lot::{Mutex, MutexGuard};
 use raft_core::GroupId;
 
@@ -81,6 +82,20 @@ impl Session {
         let inheritance = self.inheritance(now).await?;
         self.check().await?;
         self.folder.expire(is_deleted, &inheritance, keep, self.head().tick, now).await
+    }
+
+    /// Prunes the timelines that the cluster has left by a move to other disks, once that is due. Returns these
+    /// timelines.
+    ///
+    /// # Errors
+    /// That of the store. The next call does the rest.
+    pub async fn prune_moved(&self, keep: Keep) -> Result<Vec<TimelineId>, StoreError> {
+        let moved = self.folder.moved_from().await?;
+        if !moved.is_empty() {
+            self.check().await?;
+            self.folder.prune_moved(&moved, keep).await?;
+        }
+        Ok(moved)
     }
 
     /// Which inherited objects the timeline owns. All partitions share one answer for the time of a round.

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use broker_core::partition::TimelineId;
 use raft_core::GroupId;
 
 use super::files::{HOUR_MS, Stamp, StateFile};
@@ -35,13 +34,13 @@ pub struct Keep {
 }
 
 impl Keep {
-    fn deleted_topics_ms(self) -> u64 {
+    pub(super) fn deleted_topics_ms(self) -> u64 {
         self.undo_ms.saturating_add(self.erasure_ms)
     }
 }
 
 /// Each file with its age. The files are ordered from the newest to the oldest.
-fn with_ages(files: Vec<StateFile>) -> Vec<(StateFile, u64)> {
+pub(super) fn with_ages(files: Vec<StateFile>) -> Vec<(StateFile, u64)> {
     // Each writer has its own clock, so only the catalogs measure the time.
     let mut newer_ms: Option<i64> = None;
     let mut age_ms = 0;
@@ -72,10 +71,10 @@ impl ClusterFolder {
         let state_files = StateFile::among(&listed);
         let files = with_ages(state_files.clone());
         let mut groups = BTreeSet::from_iter(self.groups().await?);
-        groups.extend(inheritance.owned.keys());
+        groups.extend(inheritance.owned.keys().chain(&inheritance.shared));
         for group in groups {
             if is_deleted(group) {
-                self.expire_partition(group, inheritance.owned(group), &files, keep, tick, now).await?;
+                self.expire_partition(group, inheritance, &files, keep, tick, now).await?;
             }
         }
 
@@ -110,7 +109,7 @@ impl ClusterFolder {
     async fn expire_partition(
         &self,
         group: GroupId,
-        owned: &[TimelineId],
+        inheritance: &Inheritance,
         files: &[(StateFile, u64)],
         keep: Keep,
         own_tick: u64,
@@ -119,16 +118,19 @@ impl ClusterFolder {
         let folder = self.partition(group);
         let mut listed = self.files(&folder).await?;
         let mut inherited = Vec::new();
-        for ancestor in owned {
+        for ancestor in inheritance.owned(group) {
             inherited.extend(self.of(*ancestor).objects(group).await?);
         }
+
+        // The deadline of shared objects counts from the deletion too, and not from the prune of their timeline.
+        let is_shared = inheritance.shared.contains(&group);
 
         let Some(since) = listed.iter().filter_map(|file| deleted_at(&file.name)).min() else {
             // A list that lacks the newest files must not backdate the deletion.
             let tick = files.first().and_then(|(file, _)| file.stamp.tick).map(|tick| tick.max(own_tick));
             let tick = tick.map(|tick| format!("-{tick}")).unwrap_or_default();
             let key = format!("{folder}{DELETED}{}{tick}", now.latest_ms());
-            return if listed.is_empty() && inherited.is_empty() {
+            return if listed.is_empty() && inherited.is_empty() && !is_shared {
                 Ok(())
             } else {
                 self.store.put(&key, vec!["\n".into()]).await
@@ -146,6 +148,7 @@ impl ClusterFolder {
             for name in inherited {
                 self.store.delete(&self.object(group, name)).await?;
             }
+            listed.retain(|file| !is_shared || !file.name.starts_with(DELETED));
             listed.sort_by_key(|file| file.name.starts_with(DELETED));
             for file in listed {
                 self.store.delete(&format!("{folder}{}", file.name)).await?;

@@ -93,6 +93,8 @@ fn ids_after(prefix: &str, text: &str) -> Vec<TimelineId> {
 pub struct Inheritance {
     /// For each partition, the ancestors that still have objects of it, and whose objects the timeline owns.
     pub(crate) owned: BTreeMap<GroupId, Vec<TimelineId>>,
+    /// The partitions with objects in an ancestor that the timeline does not own yet.
+    pub(crate) shared: BTreeSet<GroupId>,
     /// The timelines that must be pruned before retention and erasure apply to all inherited objects.
     pub shared_with: BTreeSet<TimelineId>,
 }
@@ -113,6 +115,7 @@ impl Inheritance {
                     inheritance.owned.entry(group).or_default().push(ancestor);
                 }
             } else if !groups.is_empty() {
+                inheritance.shared.extend(groups);
                 inheritance.shared_with.extend(users);
             }
         }

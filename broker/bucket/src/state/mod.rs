@@ -10,6 +10,7 @@ mod files;
 mod heads;
 mod job_files;
 mod lineage;
+mod moves;
 mod timelines;
 
 pub use content::{

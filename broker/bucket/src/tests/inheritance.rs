@@ -125,3 +125,83 @@ fn a_prune_names_the_records_of_a_lost_history_and_the_spared_objects_count_for_
     let sizes = at_once(Sizes::of(&copy.timelines())).unwrap();
     assert_eq!((sizes[0].total, sizes[1].partitions[&GROUP]), (0, bytes));
 }
+
+/// The deadline is three sweeps, and the undo window is one.
+const KEEP: Keep = Keep { undo_ms: TUNING.sweep_ms, erasure_ms: 3 * TUNING.sweep_ms };
+
+/// Runs the tasks of the broker that writes the catalog for so many sweeps. Returns the timelines that a move has left.
+fn expire(leader: &mut Leader, sweeps: usize, is_deleted: bool) -> Vec<TimelineId> {
+    let mut moved = Vec::new();
+    for _ in 0..sweeps {
+        leader.sweep();
+        let session = leader.uploader.as_ref().unwrap().session().clone();
+        moved = at_once(session.prune_moved(KEEP)).unwrap();
+        at_once(session.expire(&|_| is_deleted, KEEP, leader.moment())).unwrap();
+    }
+    moved
+}
+
+#[test]
+fn after_a_move_deleted_records_are_erased_without_a_prune() {
+    let original = original();
+    let mut moved = copy_of(&original);
+    moved.command(Command::StartAt(Offset::new(1)));
+
+    assert_eq!(expire(&mut moved, 2, false), [TimelineId::FIRST]);
+    assert_eq!(original.restore(&Choice::default()).unwrap(), "0:a=secret 1:b=public", "before the deadline");
+
+    assert!(expire(&mut moved, 5, false).is_empty());
+    assert!(!moved.bucket_has("secret"));
+    assert!(moved.backup(TimelineId::FIRST, &Choice::default()).is_none());
+    assert_eq!(moved.restore(&Choice::default()).unwrap(), "1:b=public");
+}
+
+#[test]
+fn a_topic_that_is_deleted_after_several_moves_keeps_its_deadline() {
+    let mut moved = copy_of(&copy_of(&copy_of(&original())));
+
+    assert_eq!(expire(&mut moved, 4, true).len(), 3);
+    assert!(moved.bucket_has("secret"));
+    expire(&mut moved, 3, true);
+    assert!(!moved.bucket_has("secret"));
+}
+
+#[test]
+fn no_broker_prunes_a_timeline_that_has_a_history_of_its_own() {
+    for case in ["rollback", "clone", "lost broker", "recovered managers"] {
+        let mut original = original();
+        if case == "lost broker" {
+            original.with_peer();
+            original.peers.clear();
+            original.round();
+        }
+
+        let mut copy = original.copy();
+        copy.checkpoint.is_copy = true;
+        copy.cluster.is_recovered = case == "recovered managers";
+        if case == "rollback" {
+            original.round();
+        }
+        copy.start();
+        copy.back_up("");
+        if case == "clone" {
+            assert_eq!(expire(&mut copy, 1, false), [TimelineId::FIRST]);
+            original.start();
+        }
+
+        copy.command(Command::StartAt(Offset::new(1)));
+        assert!(expire(&mut copy, 8, false).is_empty(), "{case}");
+        assert_eq!(original.restore(&Choice::default()).unwrap(), "0:a=secret 1:b=public", "{case}");
+    }
+}
+
+#[test]
+fn a_move_spares_the_objects_that_a_clone_of_the_same_disks_has_inherited() {
+    let original = original();
+    let mut moved = copy_of(&original);
+    let clone = copy_of(&original);
+
+    moved.command(Command::StartAt(Offset::new(1)));
+    expire(&mut moved, 8, false);
+    assert_eq!(clone.restore(&Choice::default()).unwrap(), "0:a=secret 1:b=public");
+}

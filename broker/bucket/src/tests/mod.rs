@@ -2,6 +2,7 @@
 
 mod cache;
 mod clocks;
+mod completion;
 mod cuts;
 mod formats;
 mod host;

@@ -20,4 +20,4 @@ mod vouch;
 pub use builder::{Upload, UploadError};
 pub use host::UploadHost;
 pub use tuning::{Policy, Tuning};
-pub use uploader::{UploadStatus, Uploader};
+pub use uploader::{Claim, Completion, UploadStatus, Uploader};

@@ -118,10 +118,23 @@ impl Schedule {
             self.trimmed = trimmed.map(|name| (name, Some(now)));
         }
 
-        let is_sound =
-            self.flaws.as_ref().is_some_and(Flaws::is_complete) && tiers.cleaned_end() <= uploaded_end;
-        self.samples
-            .note(Sample { at: now, seen, end: tiers.high_watermark() }, is_sound.then_some(uploaded_end));
+        let sound_end = self.sound_end(tiers);
+        self.samples.note(Sample { at: now, seen, end: tiers.high_watermark() }, sound_end);
+    }
+
+    /// The offset after the objects. `None` unless the bucket is known to contain what the table says.
+    pub(super) fn sound_end(&self, tiers: Tiers<'_>) -> Option<Offset> {
+        let is_complete = self.flaws.as_ref().is_some_and(Flaws::is_complete);
+        Some(tiers.uploaded_end()).filter(|end| is_complete && tiers.cleaned_end() <= *end)
+    }
+
+    /// Takes a sample after which a majority has confirmed the leader. Returns whether the objects contain its records.
+    pub(super) fn vouch(&mut self, sample: Sample, tiers: Tiers<'_>) -> bool {
+        let is_uploaded = self.sound_end(tiers).is_some_and(|end| sample.end <= end);
+        if is_uploaded {
+            self.samples.accept(sample);
+        }
+        is_uploaded
     }
 
     /// The objects contain every record that was acknowledged before this sample.

@@ -16,6 +16,7 @@ use super::host::UploadHost;
 use super::schedule::{Job, Schedule};
 use super::sweep::{Sweep, Swept};
 use super::tuning::{Policy, Tuning};
+use super::vouch::Sample;
 use crate::moment::Moment;
 use crate::publish::{Seen, Session};
 use crate::state::PartitionEntry;
@@ -56,6 +57,25 @@ pub struct UploadStatus {
     /// An object that exists and cannot be read, with the reason.
     pub unreadable: Option<(ObjectName, String)>,
 }
+
+/// How far the upload of all records of a partition has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Completion {
+    /// The objects contain every acknowledged record.
+    Done,
+    /// A job is running or due.
+    Running,
+    /// The last job has failed for this reason, and will be repeated.
+    Failed(String),
+    /// The objects contain the records before a transaction that is still open.
+    TransactionOpen,
+    /// The bucket has lost records that the log no longer has.
+    ObjectLost,
+}
+
+/// A recovery point that holds if the broker still leads the partition.
+#[derive(Debug)]
+pub struct Claim(Sample);
 
 /// Why a job is not done.
 enum Failure {
@@ -129,6 +149,38 @@ impl Uploader {
     pub fn expedite(&self, end: Offset) -> bool {
         let is_outstanding = self.scheduled(|schedule, tiers| schedule.expedite(end, tiers));
         is_outstanding && self.session.is_open() && self.progress.lock().status.failure.is_none()
+    }
+
+    /// Asks for an immediate upload of all records, and says how far that upload has come.
+    pub fn complete(&self) -> Completion {
+        let reached = self.scheduled(|schedule, tiers| {
+            let is_outstanding = schedule.expedite(tiers.high_watermark(), tiers);
+            let is_lost = schedule.flaws().is_some_and(|flaws| flaws.lost.is_some());
+
+            match schedule.sound_end(tiers) {
+                _ if is_outstanding => None,
+                _ if is_lost => Some(Completion::ObjectLost),
+                Some(end) if end < tiers.high_watermark() => Some(Completion::TransactionOpen),
+                Some(_) => Some(Completion::Done),
+                None => None,
+            }
+        });
+
+        let failure = || self.progress.lock().status.failure.clone();
+        reached.unwrap_or_else(|| failure().map_or(Completion::Running, Completion::Failed))
+    }
+
+    /// Claims the present moment as the recovery point. Confirm the leadership, and then pass the claim to
+    /// [`vouch`](Self::vouch).
+    pub fn claim(&self, now: Moment) -> Claim {
+        let seen = self.session.seen();
+        Claim(Sample { at: now, seen, end: self.state.tiers(|tiers| tiers.high_watermark()) })
+    }
+
+    /// Moves the recovery point to a claim after which a majority has confirmed the leader, without waiting for the
+    /// margin. Returns `false` if the objects lack records of that moment.
+    pub fn vouch(&self, Claim(sample): Claim) -> bool {
+        self.scheduled(|schedule, tiers| schedule.vouch(sample, tiers))
     }
 
     /// The command with which the logs drop old records, if one is due. `peers` are the other live brokers that write heads.

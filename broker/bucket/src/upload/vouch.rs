@@ -58,6 +58,14 @@ impl Samples {
         }
     }
 
+    /// Vouches for a sample without waiting for the margin.
+    pub(super) fn accept(&mut self, sample: Sample) {
+        self.pending.retain(|it| it.at.steady_ms > sample.at.steady_ms);
+        if self.vouched.as_ref().is_none_or(|it| it.at.steady_ms <= sample.at.steady_ms) {
+            self.vouched = Some(sample);
+        }
+    }
+
     pub(super) fn vouched(&self) -> Option<&Sample> {
         self.vouched.as_ref()
     }

@@ -1,5 +1,6 @@
 //! Creates, grows and deletes topics.
 
+use broker_core::protocol::tags::BACK_UP_TAG;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -86,9 +87,15 @@ impl Client {
 
     /// Fails if the cluster has `delete.topic.enable=false`. Unlike reading that config, this needs no permission: the
     /// request is for a name that no topic can have, and a broker checks the config before the name and the ACLs.
-    pub(crate) async fn check_deletion_enabled(&self) -> Result<(), Error> {
-        match self.delete_topic("").await {
-            Err(error) if matches!(error.code(), None | Some(ResponseError::TopicDeletionDisabled)) => {
+    ///
+    /// Also fails if the last records of `topic` cannot be backed up.
+    pub(crate) async fn check_deletable(&self, topic: &str) -> Result<(), Error> {
+        use ResponseError::{PolicyViolation, TopicDeletionDisabled};
+        let name = topic.as_bytes().to_vec().into();
+        let request = DeleteTopicsRequest::default().with_unknown_tagged_field(BACK_UP_TAG, name);
+
+        match self.request_deletion("", request).await {
+            Err(error) if matches!(error.code(), None | Some(TopicDeletionDisabled | PolicyViolation)) => {
                 Err(error)
             }
             _ => Ok(()),
@@ -100,9 +107,12 @@ impl Client {
     /// # Errors
     /// Also if the broker refuses.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
-        let request = DeleteTopicsRequest::default()
-            .with_topic_names(vec![text(name).into()])
-            .with_timeout_ms(self.broker_timeout_ms());
+        self.request_deletion(name, DeleteTopicsRequest::default()).await
+    }
+
+    async fn request_deletion(&self, name: &str, request: DeleteTopicsRequest) -> Result<(), Error> {
+        let request =
+            request.with_topic_names(vec![text(name).into()]).with_timeout_ms(self.broker_timeout_ms());
         let results = self.call_controller(&request).await?.responses;
 
         only(by_name(

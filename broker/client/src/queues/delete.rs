@@ -56,7 +56,10 @@ impl Client {
     /// If a step fails. A second attempt deletes the rest.
     pub async fn delete_queue(&self, name: &str, topics: &[String]) -> Result<(), QueueError> {
         // A queue that lost its group but kept its topic would deliver all finished jobs again.
-        self.check_deletion_enabled().await?;
+        self.check_deletable(name).await?;
+        for topic in topics.iter().filter(|topic| *topic != name) {
+            self.check_deletable(topic).await?;
+        }
 
         // The group comes first: it refuses while it has members, or dead letters that are not written.
         for group in [name.to_owned(), format!("{name}{REDRIVE_INFIX}{name}")] {

@@ -11,6 +11,7 @@ use raft_core::{GroupId, LogIndex, NodeId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::backup::{BackupProgress, BackupScope, BackupStep, BackupStepError};
 use super::cut::CutCall;
 use super::progress;
 use crate::coordinator::encode;
@@ -32,6 +33,7 @@ const PRODUCER_HISTORY: u8 = 82;
 const RESUMED_AT: u8 = 83;
 const REMOVED_TOPICS: u8 = 84;
 const STOPPING: u8 = 90;
+const COMPLETE_BACKUP: u8 = 91;
 
 /// A request from one broker to another. Those from `ShareConfigs` on need feature level 10, as do relays.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +65,8 @@ pub enum Call {
     RemovedTopics(LogIndex),
     /// To each broker: the caller is about to stop. Needs feature level 15.
     Stopping,
+    /// To each broker: a step that completes the backup of these partitions. Needs feature level 15.
+    CompleteBackup(BackupScope, BackupStep),
 }
 
 /// The response to the [`Call`] of the same name.
@@ -94,6 +98,8 @@ pub enum Response {
     RemovedTopics(Vec<u32>),
     /// The broker has stored the locks of its running jobs, as far as it could.
     Stopping,
+    /// The partitions that the broker leads, after the step.
+    CompleteBackup(Result<BackupProgress, BackupStepError>),
 }
 
 /// Asks how far a share group has come in some partitions.
@@ -171,6 +177,7 @@ impl Call {
             Self::ResumedAt(questions) => encode(&(RESUMED_AT, questions)),
             Self::RemovedTopics(after) => encode(&(REMOVED_TOPICS, after)),
             Self::Stopping => encode(&STOPPING),
+            Self::CompleteBackup(scope, step) => encode(&(COMPLETE_BACKUP, scope, step)),
         };
         match receiver {
             Receiver::Leader => call,
@@ -199,6 +206,7 @@ impl Call {
             RESUMED_AT => decode(fields).map(Self::ResumedAt),
             REMOVED_TOPICS => decode(fields).map(Self::RemovedTopics),
             STOPPING => Some(Self::Stopping),
+            COMPLETE_BACKUP => decode(fields).map(|(scope, step)| Self::CompleteBackup(scope, step)),
             _ => None,
         };
         Some((call?, receiver))
@@ -221,6 +229,7 @@ impl Call {
             Self::ResumedAt(_) => decode(bytes).map(Response::ResumedAt),
             Self::RemovedTopics(_) => decode(bytes).map(Response::RemovedTopics),
             Self::Stopping => Some(Response::Stopping),
+            Self::CompleteBackup(..) => decode(bytes).map(Response::CompleteBackup),
         }
     }
 }
@@ -237,6 +246,7 @@ impl Response {
             Self::Cut(page) => encode(page),
             Self::ShareUses(report) => encode(report),
             Self::HandOver | Self::Stopping => Bytes::new(),
+            Self::CompleteBackup(progress) => encode(progress),
             Self::Leaders(leaders) => encode(leaders),
             Self::ProducerHistory(history) => encode(history),
             Self::ResumedAt(ends) => encode(ends),
@@ -264,8 +274,12 @@ mod tests {
         let uses = UseQuestion { coordinator: group, since: LogTime::from_millis(7), after: String::new() };
         let leader =
             KnownLeader { leader: node, epoch: LeaderEpoch::from_wire(4).unwrap(), in_sync: vec![node] };
+        let stop =
+            BackupScope::Stop { live: [node].into(), staying: [].into(), changed_at: LogIndex::new(9) };
+        let backed_up =
+            BackupProgress { partitions: 3, positions: 4, has_catalog: true, ..Default::default() };
         let recovered = RecoveryQuestion { group, recovery: LeaderEpoch::default(), current: leader.epoch };
-        let cases: [(Call, &[u8], Response, &[u8]); 10] = [
+        let cases: [(Call, &[u8], Response, &[u8]); 11] = [
             (
                 Call::ResumedAt(vec![recovered]),
                 &[83, 1, 5, 0, 8],
@@ -284,6 +298,12 @@ mod tests {
             (Call::ShareUses(uses), &[72, 5, 7, 0], Response::ShareUses(UseReport::default()), &[0, 0]),
             (Call::HandOver(vec![group]), &[80, 1, 5], Response::HandOver, &[]),
             (Call::Stopping, &[90], Response::Stopping, &[]),
+            (
+                Call::CompleteBackup(stop, BackupStep::Vouch),
+                &[91, 0, 1, 2, 0, 9, 2],
+                Response::CompleteBackup(Ok(backed_up)),
+                &[0, 3, 4, 0, 0, 0, 1, 0, 0],
+            ),
             (
                 Call::Leaders(vec![group]),
                 &[81, 1, 5],

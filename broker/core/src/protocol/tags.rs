@@ -111,6 +111,10 @@ pub const CREATE_KEY_TAG: i32 = 10_060;
 /// deleted key in JSON, or one result with the error.
 pub const DELETE_KEY_TAG: i32 = 10_061;
 
+/// In DeleteTopics: the name of a topic that the client will delete in a later request. The broker uploads the topic's
+/// last records. If that fails, every topic of the request gets POLICY_VIOLATION.
+pub const BACK_UP_TAG: i32 = 10_065;
+
 /// In DescribeUserScramCredentials, empty. The response has no users, but all access keys in JSON, without secrets.
 pub const LIST_KEYS_TAG: i32 = 10_062;
 

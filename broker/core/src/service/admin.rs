@@ -83,7 +83,16 @@ pub trait Admin: Send + Sync + 'static {
     /// id, and does not know their leaders yet. So a client that has created a topic through another broker finds it here.
     async fn wait_for_new_partitions(&self, _is_wanted: &(dyn for<'a> Fn(&'a str, TopicId) -> bool + Sync)) {}
 
-    /// Deletes a topic. Returns once the delete is committed and applied on this broker.
+    /// Uploads the last records of a topic, as its deletion would. Does nothing if the topic has no backup.
+    ///
+    /// # Errors
+    /// [`TopicError::NotBackedUp`], or if the managers do not answer.
+    async fn back_up_topic(&self, _topic: TopicRef, _timeout: Duration) -> Result<(), TopicError> {
+        Ok(())
+    }
+
+    /// Deletes a topic, after its last records have reached the backup. Returns once the delete is committed and
+    /// applied on this broker.
     ///
     /// # Errors
     /// See [`TopicError`].

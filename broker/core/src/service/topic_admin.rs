@@ -187,6 +187,17 @@ pub enum TopicError {
         /// A share group that has it as its dead-letter topic.
         source_group: String,
     },
+    /// The topic's last records would be lost for good.
+    #[error(
+        "topic '{name}' was not deleted, because its last records cannot be backed up: {why}. To delete the topic \
+         without them, first set remote.log.copy.disable=true on the topic"
+    )]
+    NotBackedUp {
+        /// The topic that was to be deleted.
+        name: String,
+        /// What has stopped the upload.
+        why: String,
+    },
     /// There is no reassignment to cancel.
     #[error("no reassignment of the partition is in progress")]
     NoReassignment,

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use broker_core::protocol::tags::BACK_UP_TAG;
 use broker_core::service::{Backend, TopicError, TopicInfo};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicsRequest;
@@ -47,8 +48,13 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let version = call.request.version;
 
     // As in Kafka, this refusal precedes all other checks. The managers enforce the config too.
-    if !backend.cluster_configs().allows_topic_deletion() {
-        let results = requested.iter().map(|topic| result(version, topic, Err(TopicError::DeletionDisabled)));
+    let refusal = match request.unknown_tagged_fields.get(&BACK_UP_TAG) {
+        _ if !backend.cluster_configs().allows_topic_deletion() => Some(TopicError::DeletionDisabled),
+        Some(name) => back_up(backend, authorizer, name, deadline).await,
+        None => None,
+    };
+    if let Some(refusal) = refusal {
+        let results = requested.iter().map(|topic| result(version, topic, Err(refusal.clone())));
         return call.answer(&DeleteTopicsResponse::default().with_responses(results.collect()));
     }
 
@@ -67,6 +73,22 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     });
     let results = results.await;
     call.answer(&DeleteTopicsResponse::default().with_responses(results))
+}
+
+/// Serves [`BACK_UP_TAG`]. Any other reason against the deletion is reported by the deletion itself.
+async fn back_up(
+    backend: &dyn Backend,
+    authorizer: &Authorizer<'_>,
+    name: &[u8],
+    deadline: RequestDeadline,
+) -> Option<TopicError> {
+    let name = TopicName::new(str::from_utf8(name).ok()?).ok()?;
+    if !authorizer.may(Operation::Delete, Resource::Topic(name.as_str())) {
+        return None;
+    }
+
+    let error = backend.back_up_topic(TopicRef::Name(name), deadline.for_next().ok()?).await.err();
+    error.filter(|error| matches!(error, TopicError::NotBackedUp { .. }))
 }
 
 /// A topic that is requested both by name and by id counts as repeated. As in Kafka, its one result has the name and the id.

@@ -84,7 +84,11 @@ impl Admin for ClusterBackend {
     }
 
     async fn delete_topic(&self, topic: TopicRef, timeout: Duration) -> Result<Arc<TopicInfo>, TopicError> {
-        self.topic_changes.delete(topic, timeout).await
+        self.back_up_and_delete(topic, timeout).await
+    }
+
+    async fn back_up_topic(&self, topic: TopicRef, timeout: Duration) -> Result<(), TopicError> {
+        self.back_up(topic, timeout).await
     }
 
     async fn move_partition(

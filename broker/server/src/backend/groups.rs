@@ -20,6 +20,7 @@ const READ_TIME: Duration = Duration::from_secs(1);
 impl ClusterBackend {
     pub(crate) fn coordinator_partition(&self, group: &GroupName) -> Result<Arc<GroupPartition>, GroupError> {
         let found = self.coordinating_group(InternalTopic::ConsumerOffsets, group.as_str());
+        let found = found.filter(|found| !self.registry().backups.is_closed(self.client.view(), *found));
         found.and_then(|found| self.registry().group_partition(found)).ok_or(GroupError::NotCoordinator)
     }
 

@@ -22,6 +22,7 @@ pub(crate) mod remote_leaders;
 mod replication_factor;
 mod topic_changes;
 pub(crate) mod topic_defaults;
+mod topic_deletion;
 mod topic_errors;
 pub(crate) mod topic_layouts;
 mod topic_rules;

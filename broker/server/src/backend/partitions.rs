@@ -93,6 +93,9 @@ impl ClusterBackend {
             (_, Usage::Read) => self.registry.internal(group),
             (_, Usage::Share | Usage::Write | Usage::Copy) => return Err(PartitionError::Internal),
         };
+        if usage != Usage::Read && self.registry.backups.is_closed(self.client.view(), group) {
+            return Err(PartitionError::NotLeader { leader: None });
+        }
         Ok((group, reader.ok_or_else(|| self.not_leader(group))?))
     }
 

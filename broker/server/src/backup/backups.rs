@@ -16,12 +16,13 @@ use bytes::Bytes;
 use manager_metadata::clock;
 use manager_metadata::configs::JobRetention;
 use manager_metadata::configs::cluster::bucket::{ERASURE_DEADLINE_MS, UNDO_WINDOW_MS};
-use manager_metadata::{FeatureLevel, Metadata, Topic};
-use parking_lot::Mutex;
+use manager_metadata::{FeatureLevel, Metadata, MetadataView, Topic};
+use parking_lot::{Mutex, RwLock};
 use raft_core::{GroupId, NodeId, ReplicaId};
 use raft_net::NodeHandle;
-use tokio::sync::watch;
+use tokio::sync::{Notify, oneshot, watch};
 
+use super::completion::Closures;
 use super::report::Report;
 use crate::leaders;
 
@@ -47,6 +48,8 @@ pub(crate) struct Backups {
     pub(super) led: Mutex<HashMap<GroupId, Arc<PartitionBackup>>>,
     pub(super) report: Mutex<Report>,
     pub(super) uploaded_bytes: AtomicU64,
+    /// Whether this broker is handing its partitions over before a stop.
+    pub(crate) is_handing_over: watch::Sender<bool>,
 }
 
 pub(super) struct Bucket {
@@ -59,6 +62,15 @@ pub(super) struct Bucket {
     pub(super) session: Mutex<Option<Arc<Session>>>,
     /// The connected nodes with their disks, as of the last check.
     pub(super) connected: Mutex<Vec<ReplicaId>>,
+    pub(super) closures: RwLock<Closures>,
+    /// The metadata in the last catalog that this process has written.
+    pub(super) cataloged: Mutex<Option<Arc<Metadata>>>,
+    /// Those who wait for a round of the publisher that has not begun yet.
+    pub(super) round_requests: Mutex<Vec<oneshot::Sender<bool>>>,
+    /// These wake the publisher, the uploads and the check of the live brokers.
+    pub(super) round_wanted: Notify,
+    pub(super) upload_wanted: Notify,
+    pub(super) stop_announced: Notify,
     /// Both clocks at the start of the process.
     started: (Instant, i64),
 }
@@ -87,10 +99,27 @@ impl Backups {
                 tuning: Tuning::new(interval.as_millis().try_into().unwrap_or(u64::MAX), object_bytes as u64),
                 session: Mutex::default(),
                 connected: Mutex::default(),
+                closures: RwLock::default(),
+                cataloged: Mutex::default(),
+                round_requests: Mutex::default(),
+                round_wanted: Notify::new(),
+                upload_wanted: Notify::new(),
+                stop_announced: Notify::new(),
                 started: (Instant::now(), now_ms()),
             }
         });
         Self { bucket, ..Self::default() }
+    }
+
+    pub(crate) fn has_bucket(&self) -> bool {
+        self.bucket.is_some()
+    }
+
+    /// Whether a partition refuses the writes of clients, because its backup is being [completed](super::completion).
+    pub(crate) fn is_closed(&self, view: &MetadataView, group: GroupId) -> bool {
+        let Some(bucket) = &self.bucket else { return false };
+        let closures = bucket.closures.read();
+        !closures.is_empty() && closures.is_closed(&view.current(), group)
     }
 
     /// What readers use below the local start.
@@ -171,6 +200,14 @@ impl Bucket {
     pub(super) fn now(&self) -> Moment {
         let (instant, wall_ms) = self.started;
         Moment { steady_ms: wall_ms.saturating_add(instant.elapsed().as_millis() as i64), wall_ms: now_ms() }
+    }
+
+    /// Has the publisher begin a round now. The result says whether that round has written all its files.
+    pub(super) fn request_round(&self) -> oneshot::Receiver<bool> {
+        let (request, result) = oneshot::channel();
+        self.round_requests.lock().push(request);
+        self.round_wanted.notify_one();
+        result
     }
 
     pub(super) fn session(&self) -> Option<Arc<Session>> {

@@ -36,6 +36,8 @@ pub(super) struct Expiry {
     pub(super) other_bytes: Option<u64>,
     /// The timelines with which the cluster shares its inherited objects.
     pub(super) shared_with: BTreeSet<TimelineId>,
+    /// The timelines that the cluster has left by a move, and that need no operator.
+    pub(super) moved_from: BTreeSet<TimelineId>,
 }
 
 /// Of the partitions that this broker leads.
@@ -244,13 +246,14 @@ impl Backups {
                 expiry.future_files
             )
         });
-        let suspended = expiry.shared_with.first().filter(|_| published.writes_catalog).map(|timeline| {
+        let unpruned: Vec<_> = expiry.shared_with.difference(&expiry.moved_from).collect();
+        let suspended = unpruned.first().filter(|_| published.writes_catalog).map(|timeline| {
             let cluster = bucket.folder.borrow().as_ref().map(|it| it.cluster.clone()).unwrap_or_default();
             format!(
                 "reports that retention and erasure are suspended for inherited objects in the bucket, which are shared \
                  with {}. If no cluster or restore needs timeline {timeline}, run `flotilla backup prune --timeline \
                  {timeline} --cluster {cluster} --bucket URL`",
-                count(expiry.shared_with.len(), "other timeline")
+                count(unpruned.len(), "other timeline")
             )
         });
         late.into_iter().chain([cut, future, suspended].into_iter().flatten().map(Finding::general)).collect()

@@ -19,6 +19,7 @@ use futures_util::future::OptionFuture;
 use manager_metadata::configs::cluster::bucket::BUCKET_ID;
 use manager_metadata::configs::{ConfigChange, ConfigResource};
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
+use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::backups::Bucket;
@@ -30,6 +31,8 @@ use crate::replicas::registry::Registry;
 
 /// The longest time between two checks whether a round is due, in milliseconds.
 const TICK_MS_MAX: u64 = 250;
+/// How long a catalog waits for the managers during a stop.
+const LAST_READ: Duration = Duration::from_secs(1);
 
 struct States<'a> {
     backend: &'a ClusterBackend,
@@ -37,6 +40,8 @@ struct States<'a> {
     registry: &'a Registry,
     bucket: &'a Bucket,
     file: CheckpointFile,
+    /// The metadata in the catalog of the running round.
+    in_catalog: Mutex<Option<Arc<Metadata>>>,
 }
 
 /// Runs until the node stops.
@@ -44,7 +49,8 @@ pub(crate) async fn run(backend: Arc<ClusterBackend>, file: CheckpointFile) {
     let client = &backend.client;
     let registry = backend.registry();
     let Some(bucket) = &registry.backups.bucket else { return };
-    let states = States { backend: &backend, client, registry, bucket, file: file.clone() };
+    let in_catalog = Mutex::default();
+    let states = States { backend: &backend, client, registry, bucket, file: file.clone(), in_catalog };
     let Ok(checkpoint) = tokio::task::spawn_blocking(move || file.load()).await else { return };
     registry.backups.report.lock().published.written_ms = checkpoint.written_ms;
     // The next start may lack `--moved`. If the disk refuses the file, the publisher reports that.
@@ -73,16 +79,48 @@ impl States<'_> {
         let mut ticks =
             rounds::every(Duration::from_millis(TICK_MS_MAX.min(self.bucket.tuning.period_ms / 5)));
         loop {
-            ticks.tick().await;
+            tokio::select! {
+                _ = ticks.tick() => {}
+                () = self.bucket.round_wanted.notified() => {}
+            }
+            let requests = std::mem::take(&mut *self.bucket.round_requests.lock());
             let has_news = report.lock().has_news();
-            if publisher.is_due(self, has_news) {
+            if publisher.is_due(self, has_news) || !requests.is_empty() {
                 publisher.round(self).await;
             }
 
             *self.bucket.session.lock() = publisher.session();
             let published = publisher.report(self);
+            let has_written = published.failure.is_none() && publisher.session().is_some();
+            let catalog = self.in_catalog.lock().take().filter(|_| has_written);
+            let is_done = has_written && (catalog.is_some() || !published.writes_catalog);
+
             report.lock().published = published;
+            if catalog.is_some() {
+                *self.bucket.cataloged.lock() = catalog;
+            }
+            for request in requests {
+                let _ = request.send(is_done);
+            }
         }
+    }
+
+    /// The current metadata. The managers may stop before the brokers, so during a stop the broker's own copy stands in
+    /// for it.
+    async fn read_metadata(&self) -> Option<Arc<Metadata>> {
+        let is_stopping = || self.bucket.closures.read().is_closed_for_stop();
+        let given_up = async {
+            sleep(LAST_READ).await;
+            while !is_stopping() {
+                sleep(Duration::from_millis(TICK_MS_MAX)).await;
+            }
+        };
+
+        let current = tokio::select! {
+            current = self.client.read_current() => current.ok(),
+            () = given_up => None,
+        };
+        current.or_else(|| is_stopping().then(|| self.client.view().current()))
     }
 
     async fn keep_noting_disks(&self) {
@@ -140,6 +178,8 @@ impl States<'_> {
         others: &mut Others,
     ) -> Result<(), StoreError> {
         let report = &self.registry.backups.report;
+        let moved_from = session.prune_moved(self.bucket.keep(metadata)).await?;
+        report.lock().expiry.moved_from = moved_from.into_iter().collect();
         let inheritance = session.inheritance(self.now()).await?;
         report.lock().expiry.shared_with.clone_from(&inheritance.shared_with);
         let other_bytes = others.check(session.folder()).await.ok();
@@ -219,7 +259,9 @@ impl StateHost for States<'_> {
         let attempt = OptionFuture::from(has_transactions.then(|| self.backend.cut())).await;
 
         // Without the managers the recovery point stands still, and the status has that problem already.
-        let metadata = self.client.read_current().await.ok()?;
+        let metadata = self.read_metadata().await?;
+        *self.in_catalog.lock() = Some(metadata.clone());
+
         let catalog = content::catalog(&metadata, self.backend.exposure);
         Some((metadata.changed_at().as_u64(), Catalog { cut: content::cut(&metadata, attempt), ..catalog }))
     }

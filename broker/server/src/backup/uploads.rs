@@ -47,7 +47,10 @@ pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
     let mut ticks = rounds::every(TICK);
     let mut running = JoinSet::new();
     loop {
-        ticks.tick().await;
+        tokio::select! {
+            _ = ticks.tick() => {}
+            () = bucket.upload_wanted.notified() => {}
+        }
         while running.try_join_next().is_some() {}
         for led in uploads.observe(bucket) {
             running.spawn(task::named("upload", uploads.clone().work(led)));

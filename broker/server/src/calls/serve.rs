@@ -12,6 +12,7 @@ use raft_net::IncomingCall;
 use tokio::task::JoinSet;
 
 use crate::backend::{ClusterBackend, name_reuse};
+use crate::backup::completion;
 use crate::replicas::balance::hand_over_now;
 use crate::transactions::host::Host;
 
@@ -61,7 +62,11 @@ async fn answer(backend: &ClusterBackend, from: NodeId, call: Call, receiver: Re
             Box::pin(hand_over_now(&backend.client, &backend.shares, &groups)).await;
             Response::HandOver
         }
+        Call::CompleteBackup(scope, step) => {
+            Response::CompleteBackup(Box::pin(completion::answer(backend, from, &scope, step)).await)
+        }
         Call::Stopping => {
+            completion::note_stop(backend, from);
             Box::pin(backend.shares.expect_peer_stop()).await;
             Response::Stopping
         }

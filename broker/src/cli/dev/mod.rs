@@ -112,14 +112,14 @@ async fn run_cluster(args: ClusterArgs, verifies: bool) -> Result<(), Failure> {
     };
 
     test.end();
-    supervisor.stop().await;
+    let stopped = supervisor.stop().await;
     if let Some(ephemeral) = ephemeral {
         ephemeral.directory.remove();
     }
     if let Some(temporary) = temporary {
         temporary.close().map_err(|why| Failure::new(format!("cannot remove the temporary data: {why}")))?;
     }
-    ended
+    ended.and(stopped.map_err(Failure::from))
 }
 
 /// Makes the command line of each node.

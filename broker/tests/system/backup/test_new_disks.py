@@ -14,7 +14,36 @@ from .copies import ColdCopy
 pytestmark = pytest.mark.timeout(600)
 
 
-def test_erasure_after_a_move(case: Case) -> None:
+@pytest.mark.parametrize("size", [1, 3])
+def test_erasure_after_a_move(case: Case, size: int) -> None:
+    site = case.start(size=size, configs=SHORT_PROMISES)
+    cluster = site.cluster_id()
+    for topic in ("trimmed", "deleted", "kept"):
+        site.create(topic, KEPT)
+        site.produce(topic, f"{topic}-record")
+    site.wait_backed_up()
+
+    site.stop(1)
+    moved = site.data(1).with_name("moved")
+    shutil.copytree(site.data(1), moved)
+    shutil.rmtree(site.data(1))
+    moved.rename(site.data(1))
+    site.start("--moved")
+    case.check("the move begins a timeline", site.wait_backed_up()["timeline"] != FIRST_TIMELINE)
+
+    site.command("topic", "trim", "trimmed", "--to", "end", "--yes")
+    site.delete("deleted")
+    case.bucket.wait_erased("trimmed-record")
+    case.bucket.wait_erased("deleted-record")
+    old_states = timeline_folder(cluster, FIRST_TIMELINE) / "state"
+    until("the old state files are deleted", lambda: not case.bucket.files(old_states), WITHIN, every=0.3)
+    case.same("the status asks for no prune", _suspension(site), "")
+
+    case.restore(site, "--topic", "kept", "--as", "restored")
+    case.same("the other inherited record is kept", site.values("restored"), ["kept-record"])
+
+
+def test_erasure_after_a_rollback(case: Case) -> None:
     site = case.start(configs=SHORT_PROMISES)
     cluster = site.cluster_id()
     for topic in ("trimmed", "deleted", "kept"):
@@ -22,7 +51,9 @@ def test_erasure_after_a_move(case: Case) -> None:
         site.produce(topic, f"{topic}-record")
     site.wait_backed_up()
     site.stop()
-    ColdCopy(site, case.dir / "copy", [1]).start_moved(site)
+    copy = ColdCopy(site, case.dir / "copy", [1])
+    site.start().wait_backed_up()
+    copy.start_moved(site)
     timeline = site.wait_backed_up()["timeline"]
 
     notice = until("the status says that erasure is suspended", lambda: _suspension(site), WITHIN, every=0.3)
