@@ -36,7 +36,7 @@ use crate::backend::{ClusterBackend, Reach, reassignments, remote_leaders};
 use crate::backup::backups::Backups;
 use crate::backup::checkpoint::CheckpointFile;
 use crate::backup::completion::{self, IncompleteBackup};
-use crate::backup::{states, uploads};
+use crate::backup::{cold_copy, states, uploads};
 use crate::capacity::Capacity;
 use crate::config::{BrokerConfig, Exposure, StartBrokerError};
 use crate::health::{self, Monitor};
@@ -202,7 +202,14 @@ impl Broker {
         tasks.spawn("open transactions", transactions::metrics::watch(registry.clone()));
         tasks.spawn("calls of brokers", calls::serve::run(backend.clone()));
         tasks.spawn("uploads", uploads::run(client.clone(), registry.clone()));
-        tasks.spawn("state files", states::run(backend.clone(), checkpoint));
+        let copy_checked = CancellationToken::new();
+        let checking = copy_checked.clone().drop_guard();
+        if config.backup.is_some() {
+            drop(checking);
+            tasks.spawn("state files", states::run(backend.clone(), checkpoint));
+        } else {
+            tasks.spawn("cold copy", cold_copy::check(client.clone(), checkpoint, checking));
+        }
         tasks.spawn("retention", retention::run(client.clone(), registry, FinishedJobs::new(&own_gateway)));
         tasks.spawn("stopping brokers", completion::keep_noting_brokers(backend.clone()));
         tasks.spawn("share-partitions", backend.clone().keep_share_partitions());
@@ -244,6 +251,10 @@ impl Broker {
         tasks.spawn("config file", reporter.run(values));
         tasks.spawn("log level", follow_log_level(client.view().clone(), log_level::set_for_cluster));
         tasks.spawn("registration", join(client.clone(), registration, config.exposure, refused_sender));
+        let serving = async move {
+            let _ = tokio::time::timeout(cold_copy::CHECK_WITHIN, copy_checked.cancelled()).await;
+            serving.await;
+        };
         let serving = AbortOnDropHandle::new(task::spawn("Kafka listener", serving));
         Ok(Self {
             client,

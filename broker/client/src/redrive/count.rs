@@ -58,6 +58,11 @@ impl Awaiting {
     pub fn known(self) -> Option<u64> {
         (self.is_complete || self.letters > 0).then_some(self.letters)
     }
+
+    /// The number to show where nothing can mark it as a minimum.
+    pub fn exact(self) -> Option<u64> {
+        self.is_complete.then_some(self.letters)
+    }
 }
 
 impl std::iter::Sum for Awaiting {
@@ -73,17 +78,16 @@ impl std::iter::Sum for Awaiting {
 type Stored = (Topic, BTreeMap<i32, Bounds>);
 
 impl Client {
-    /// How many dead letters of a share group and a topic await a redrive. 0 for a group without a dead-letter topic. If 10 seconds
-    /// do not suffice to read the letters, it returns the number of those that it has found.
+    /// How many dead letters of a share group and a topic await a redrive. 0 for a group without a dead-letter topic.
     ///
     /// # Errors
-    /// Also if it could not read all letters, and has found none.
+    /// Also if it could not read all letters within 10 seconds.
     pub async fn awaiting_redrive(&self, group: &str, topic: &str) -> Result<u64, RedriveError> {
         let Some(letters) = self.dead_letter_topic_of(group).await? else { return Ok(0) };
         let owner = LetterOwner { group, topic, dead_letter_topic: &letters };
 
         let count = self.count_awaiting(&[owner], Instant::now() + READ_WITHIN).await.remove(0)?;
-        Ok(count.known().ok_or_else(timed_out)?)
+        Ok(count.exact().ok_or_else(|| incomplete(count))?)
     }
 
     /// The counts of these owners, in their order. The client remembers which letters it has read, so a later call reads only new
@@ -151,6 +155,12 @@ impl Client {
 
 pub(super) fn timed_out() -> Error {
     let message = Some("the dead letters could not be read in time".to_owned());
+    ErrorKind::Response { error: ResponseError::RequestTimedOut, message }.into()
+}
+
+fn incomplete(count: Awaiting) -> Error {
+    let Some(found) = count.known() else { return timed_out() };
+    let message = Some(format!("not all dead letters could be read, but at least {found} await a redrive"));
     ErrorKind::Response { error: ResponseError::RequestTimedOut, message }.into()
 }
 
@@ -242,4 +252,19 @@ fn owners_in(fetched: &[Fetched]) -> Result<Vec<(OwnerKey, u64)>, Error> {
         }
     }
     Ok(owners)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sum_with_an_unread_part_is_only_a_minimum() {
+        let read = Awaiting { letters: 7, is_complete: true };
+        assert_eq!(read.exact(), Some(7));
+
+        let sum: Awaiting = [read, Awaiting::UNKNOWN].into_iter().sum();
+        assert_eq!((sum.exact(), sum.known()), (None, Some(7)));
+        assert!(incomplete(sum).to_string().contains("at least 7 await"));
+    }
 }

@@ -6,7 +6,7 @@
 //! managers at a time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Range;
+use std::ops::{Range, RangeBounds};
 
 use raft_core::Time;
 
@@ -71,6 +71,8 @@ struct Group {
     reset: u64,
     /// The number of the change with which it began. Nothing is acquired before that is committed.
     begun: u64,
+    /// See [`ShareLeader::retire`].
+    is_retired: bool,
     queue: Queue,
 }
 
@@ -84,7 +86,7 @@ impl ShareLeader {
     ) -> Self {
         let load = |(of, ledger): (Subscription, _)| {
             let queue = Queue::load(ledger, policy_of(of.group), now);
-            (of.group, Group { reset: of.reset, begun: 0, queue })
+            (of.group, Group { reset: of.reset, begun: 0, is_retired: false, queue })
         };
         let groups: BTreeMap<_, _> = ledger.groups().map(load).collect();
 
@@ -122,9 +124,24 @@ impl ShareLeader {
                 queue.inherit_withheld(earlier.queue);
             }
 
-            self.groups.insert(of.group, Group { reset: of.reset, begun, queue });
+            self.groups.insert(of.group, Group { reset: of.reset, begun, is_retired: false, queue });
             begun
         })
+    }
+
+    /// Refuses further acknowledgements if a group is at one of these resets, which the metadata no longer has.
+    /// Returns false while that state has dead letters to write, which [`begin`](Self::begin) and
+    /// [`forget`](Self::forget) would drop.
+    pub fn retire(&mut self, number: u64, resets: impl RangeBounds<u64>) -> bool {
+        let Some(group) = self.groups.get_mut(&number).filter(|group| resets.contains(&group.reset)) else {
+            return true;
+        };
+        group.is_retired = true;
+
+        let needs_letter = |Change { of, transition }: &Change| {
+            of.group == number && matches!(transition, Transition::Records(_, Outcome::Archiving(_)))
+        };
+        group.queue.archiving().next().is_none() && !self.changes.iter().any(needs_letter)
     }
 
     /// Drops the state of a group, if it is at this reset.
@@ -351,7 +368,7 @@ impl ShareLeader {
     ) -> Result<u64, ShareError> {
         let lost =
             || ShareError::LockLost(acks.ranges.first().map_or(Offset::ZERO, |(first, _)| first.start));
-        self.begun(of).ok_or_else(lost)?;
+        self.groups.get(&of.group).filter(|it| it.reset >= of.reset && !it.is_retired).ok_or_else(lost)?;
         let is_inherited = acks.leased_in.is_some_and(|epoch| epoch < self.epoch);
         self.change(of.group, |queue| queue.acknowledge(now, acks, is_inherited)).ok_or_else(lost)??;
         Ok(self.issued())

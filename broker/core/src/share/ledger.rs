@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::host::Dropped;
 use super::last_encoding::LastEncoding;
+use super::recently_archived::RecentlyArchived;
 use super::settle::{Change, DelayedJobs, Outcome, Subscription, Transition};
 use super::states::{RecordState, States};
 use super::stored_locks::{StoredDeadlines, StoredLocks};
@@ -41,6 +42,8 @@ pub struct GroupLedger {
     locks: StoredLocks,
     #[serde(skip)]
     pub(super) last_encoding: LastEncoding,
+    #[serde(skip)]
+    pub(super) recently_archived: RecentlyArchived,
 }
 
 /// The records that a group has dropped for one reason since its last reset.
@@ -166,6 +169,7 @@ impl GroupLedger {
             drops: BTreeMap::new(),
             locks: StoredLocks::default(),
             last_encoding: LastEncoding::default(),
+            recently_archived: RecentlyArchived::default(),
         }
     }
 
@@ -276,8 +280,9 @@ impl GroupLedger {
         let moved = self.states.advance(&offsets, &state, outcome);
         self.start = self.states.trim(self.start);
 
-        if matches!(outcome, Outcome::Archived | Outcome::DeadLettered) {
+        if matches!(outcome, Outcome::Archived | Outcome::DeadLettered) && moved > 0 {
             self.archived = self.archived.saturating_add(moved);
+            self.recently_archived.add(offsets);
         }
         if *outcome == Outcome::DeadLettered {
             self.dead_lettered = self.dead_lettered.saturating_add(moved);

@@ -55,6 +55,7 @@ mod pause;
 mod policy;
 mod portable;
 mod queue;
+mod recently_archived;
 mod replacing;
 mod runtime;
 mod scan;

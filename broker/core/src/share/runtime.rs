@@ -129,6 +129,11 @@ impl ShareRuntime {
         }
     }
 
+    /// [Retires](ShareLeader::retire) a group's state from before this reset. Returns whether the reset may begin.
+    pub fn retire_before(&self, group: u64, reset: u64) -> bool {
+        self.lock().retire(group, ..reset)
+    }
+
     /// Whether the leadership has ended.
     pub fn has_ended(&self) -> bool {
         self.committed.borrow().is_none()

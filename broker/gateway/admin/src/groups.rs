@@ -45,7 +45,7 @@ impl Group {
     /// `None` if its coordinator has not described it in time.
     fn of((group, lag): (GroupSummary, GroupLag), awaiting: &AwaitingCounts) -> Option<Self> {
         let has_topics = group.group_type == GroupType::Share && group.offsets.is_some();
-        let awaiting_redrive = awaiting.total(&group.name).known().filter(|_| has_topics);
+        let awaiting_redrive = awaiting.total(&group.name).exact().filter(|_| has_topics);
 
         Some(Self {
             jobs: lag.records.map(|records| JobCounts::of(&records, awaiting_redrive)),

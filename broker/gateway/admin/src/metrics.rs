@@ -243,8 +243,8 @@ impl Admin {
         );
         page.gauge(
             "flotilla_groups_omitted",
-            "Groups coordinated by this broker whose series are missing from this scrape, because a broker did not \
-             respond or there are too many series.",
+            "Groups coordinated by this broker whose series are missing or incomplete in this scrape, because a broker \
+             did not respond, there are too many series, or not all dead letters have been counted.",
             scraped.omitted as u64,
         );
         page.gauges(
@@ -357,7 +357,7 @@ impl Scraped {
             }
         }
         let unmeasured = groups.iter().filter(|(group, lag)| {
-            lag.total.is_none() || awaiting.topics(&group.name).any(|(_, count)| count.known().is_none())
+            lag.total.is_none() || awaiting.topics(&group.name).any(|(_, count)| !count.is_complete)
         });
         let mut incomplete: BTreeSet<String> = unmeasured.map(|(group, _)| group.name.clone()).collect();
         lags.sort_by_key(|lag| Reverse(lag.records.records));

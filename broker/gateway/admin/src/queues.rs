@@ -77,7 +77,7 @@ pub(crate) async fn list(
         else {
             continue;
         };
-        let letters = awaiting.of(&group.name, &group.name).known();
+        let letters = awaiting.of(&group.name, &group.name).exact();
         let jobs = progress.map(|progress| JobCounts::of(&progress, letters));
         queues.push(Listed { name: group.name, workers: group.members, jobs });
     }

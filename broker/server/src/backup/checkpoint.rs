@@ -47,12 +47,16 @@ impl CheckpointFile {
         checkpoint
     }
 
+    pub(super) fn exists(&self) -> bool {
+        self.path.exists()
+    }
+
     pub(super) fn save(&self, checkpoint: Checkpoint) -> Result<(), String> {
         self.write(checkpoint).map_err(|why| format!("cannot write {}: {why}", self.path.display()))
     }
 
     fn write(&self, checkpoint: Checkpoint) -> io::Result<()> {
-        let is_new = !self.path.exists();
+        let is_new = !self.exists();
         let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(&self.path)?;
 
         let mut bytes =

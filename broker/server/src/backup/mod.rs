@@ -6,6 +6,7 @@
 
 pub(crate) mod backups;
 pub(crate) mod checkpoint;
+pub(crate) mod cold_copy;
 pub(crate) mod completion;
 mod content;
 pub(crate) mod report;

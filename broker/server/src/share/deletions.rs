@@ -131,9 +131,7 @@ impl SharedPartition<'_> {
             self.runtime.with(|leader, _| match leader.begun(of) {
                 Some(_) => {}
                 // The state of the earlier reset stays until its dead letters are written.
-                None if leader.archiving(1).iter().any(|letters| letters.of.group == of.group) => {
-                    is_complete = false
-                }
+                None if !leader.retire(of.group, ..of.reset) => is_complete = false,
                 None => drop(leader.begin(of, offset, policy(metadata, of.group, raft_group))),
             });
         }

@@ -154,6 +154,10 @@ impl SharePartitions for ClusterBackend {
             start_of(&metadata, group, topic, partition).ok_or(ShareError::NotSubscribed)?;
         self.note_share_use(group);
         let runtime = self.share_runtime(raft_group, &reader)?;
+        if !runtime.retire_before(number, start.reset) {
+            return Err(PartitionError::NotReady.into());
+        }
+
         let configs = metadata.group_configs(group);
         let mut policy = SharePolicy::new(&configs, &metadata);
         policy.local.awaits_promotion =

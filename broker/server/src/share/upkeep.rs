@@ -116,7 +116,11 @@ impl ClusterBackend {
         for (_, runtime, of) in
             unknown.into_iter().filter(|(group, _, of)| !is_current(&metadata, *group, *of))
         {
-            runtime.with(|leader, _| leader.forget(of));
+            runtime.with(|leader, _| {
+                if leader.retire(of.group, of.reset..=of.reset) {
+                    leader.forget(of);
+                }
+            });
         }
     }
 }

@@ -243,7 +243,7 @@ impl Queue {
         found.is_some_and(|(accepted, by)| *by == Some(owner) && offsets.end <= accepted.end)
     }
 
-    /// Whether unlocked records are settled, and as far as it remembers not by this leader.
+    /// Whether unlocked records are settled, and as far as it remembers neither by this leader nor by archiving.
     fn is_settled(&self, offsets: &Range<Offset>) -> bool {
         !(self.available.overlaps(offsets)
             || self.settling.overlaps(offsets)
@@ -251,6 +251,7 @@ impl Queue {
             || self.held.overlaps(offsets)
             || self.exhausted.overlaps(offsets)
             || self.archiving.overlaps(offsets)
-            || self.remembered.overlaps(offsets))
+            || self.remembered.overlaps(offsets)
+            || self.archived_earlier.overlaps(offsets))
     }
 }

@@ -38,6 +38,7 @@ use super::ledger::{ALL, GroupLedger, count, overlap};
 use super::moment::Moment;
 use super::offer::{Offer, Run};
 use super::policy::SharePolicy;
+use super::recently_archived::RecentlyArchived;
 use super::settle::{Cause, Delay, Outcome, Transition};
 use super::states::RecordState;
 use crate::record::{Isolation, Offset};
@@ -104,6 +105,8 @@ pub(super) struct Queue {
     remembered_order: VecDeque<Range<Offset>>,
     /// Whether `remembered` has grown since the last [`rest`](Self::rest).
     has_remembered: bool,
+    /// The last records that earlier leaders have archived.
+    archived_earlier: RecentlyArchived,
     /// The number of offsets in `locks`, and of those in `settling` that were locked.
     locked: u64,
     /// No lock ends earlier.
@@ -153,6 +156,7 @@ impl Queue {
             remembered: RangeMap::new(),
             remembered_order: VecDeque::new(),
             has_remembered: false,
+            archived_earlier: ledger.recently_archived.clone(),
             locked: 0,
             next_deadline: None,
             store_at: None,

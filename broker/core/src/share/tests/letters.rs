@@ -196,3 +196,26 @@ fn the_largest_message_keeps_its_parts_and_its_deliveries_along_a_chain_of_queue
         assert!(job.headers().take(2).eq(message.headers()));
     }
 }
+
+#[test]
+fn a_reset_waits_for_the_letter_of_a_rejection_and_refuses_later_rejections() {
+    let mut bench = Bench::new(&[2], WITH_LETTERS);
+    let Subscription { group, reset } = bench.of;
+    bench.acquire(ANN, 2);
+    assert!(bench.leader.retire(group, ..reset), "the current state is not affected");
+    bench.acknowledge(ANN, 0..1, Reject).expect("locked");
+
+    assert!(!bench.leader.retire(group, ..=reset), "the rejection is not committed yet");
+    assert_eq!(bench.acknowledge(ANN, 1..2, Reject), lost(1));
+    bench.commit();
+    assert!(!bench.leader.retire(group, ..=reset), "the letter is not written yet");
+
+    bench.leader.archived(&bench.leader.archiving(100)[0], true);
+    assert!(bench.leader.retire(group, ..=reset));
+
+    bench.of.reset += 1;
+    bench.leader.begin(bench.of, Offset::ZERO, WITH_LETTERS);
+    bench.commit();
+    assert_eq!(bench.acquire(BOB, 2), [(0, 1, 1)]);
+    bench.settle(BOB, 0..2, Accept);
+}

@@ -33,6 +33,8 @@ pub use users::{CredentialError, MAX_USER_NAME_BYTES, Mechanism, ScramCredential
 
 /// So many ACLs or quotas always fit into one [`AccessChange`].
 pub const MAX_CHANGES: usize = 10_000;
+/// The queue `NAME` copies its failed jobs into the topic `NAME.dead`.
+const DEAD_LETTER_SUFFIX: &str = ".dead";
 
 /// Users, rules and quotas, as the managers store them. A clone copies only a few pointers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -271,7 +273,10 @@ impl Access {
         operation: Operation,
         resource: &Resource<&str>,
     ) -> bool {
-        self.allows_explicitly(user, from, operation, resource) || self.is_open(resource)
+        match self.decide(user, from, operation, resource) {
+            Some(effect) => effect == Effect::Allow,
+            None => self.is_open(resource),
+        }
     }
 
     /// Whether `allow.everyone.if.no.acl.found` opens a resource to everyone, because no ACL matches the resource.
@@ -301,7 +306,8 @@ impl Access {
         self.decide(user, from, operation, resource) == Some(Effect::Deny)
     }
 
-    /// `None` if no ACL applies.
+    /// `None` if no ACL applies. A deny on a topic also applies to its dead-letter topic, unless an allow ACL has
+    /// exactly the name of the dead-letter topic.
     fn decide(
         &self,
         user: &UserName,
@@ -312,17 +318,36 @@ impl Access {
         if self.superusers.contains(user) {
             return Some(Effect::Allow);
         }
+
+        let is_denial = |rule: &AclBinding| rule.effect == Effect::Deny && rule.operation.includes(operation);
         let mut effect = None;
-        let about = |who| search::rules_about(&self.rules.sorted, who, from, resource);
-        let rules = about(Who::Everyone).into_iter().chain(about(Who::User(user.clone())));
-        for rule in rules {
-            match rule.effect {
-                Effect::Deny if rule.operation.includes(operation) => return Some(Effect::Deny),
-                Effect::Allow if rule.operation.implies(operation) => effect = Some(Effect::Allow),
-                _ => {}
+        let mut is_allowed_by_name = false;
+        for rule in self.rules_for(user, from, resource) {
+            if is_denial(rule) {
+                return Some(Effect::Deny);
+            }
+            if rule.effect == Effect::Allow && rule.operation.implies(operation) {
+                effect = Some(Effect::Allow);
+                is_allowed_by_name |= matches!(rule.resource, Resource::Topic(Pattern::Exactly(_)));
             }
         }
+
+        if !is_allowed_by_name
+            && let Resource::Topic(name) = resource
+            && let Some(queue) = name.strip_suffix(DEAD_LETTER_SUFFIX)
+            && self.rules_for(user, from, &Resource::Topic(queue)).into_iter().any(is_denial)
+        {
+            return Some(Effect::Deny);
+        }
         effect
+    }
+
+    /// The ACLs that match a user, an address and a resource.
+    fn rules_for(&self, user: &UserName, from: IpAddr, resource: &Resource<&str>) -> Vec<&AclBinding> {
+        let about = |who| search::rules_about(&self.rules.sorted, who, from, resource);
+        let mut rules = about(Who::Everyone);
+        rules.extend(about(Who::User(user.clone())));
+        rules
     }
 
     /// Whether a user may do this with any topic at all. Then it may also do what needs no particular topic.
