@@ -9,6 +9,7 @@ import random
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from statistics import median
 
@@ -93,6 +94,12 @@ def measure(seconds: float, rounds: int, warm_up_seconds: float, baseline: str) 
 def _promote(one: Deployment, client: Client, topic: str, seconds: float) -> tuple[float, float]:
     """Kills the link under load. Returns the age of the newest record then, before and after a forced promotion."""
     link = one.link(topic)
+
+    # A standby that keeps up has a cut before the measured load begins.
+    one.commit(client, topic, 0)
+    shown = partial(_newest_ms, one.standby, topic, "read_committed")
+    until("the standby shows a transaction", shown, WITHIN, every=0.2, ignoring=RuntimeError)
+
     with ThreadPoolExecutor() as background:
         load = background.submit(one.commit, client, topic, seconds + 2)
         time.sleep(seconds + random.random())
@@ -102,7 +109,7 @@ def _promote(one: Deployment, client: Client, topic: str, seconds: float) -> tup
 
     copied_ms = _newest_ms(one.standby, topic, "read_uncommitted")
     run([binary("flotilla"), "link", "promote", "--force", "--bootstrap", one.standby.bootstrap], WITHIN, check=True)
-    kept_ms = _newest_ms(one.standby, topic, "read_committed")
+    kept_ms = shown()
     return (killed_ms - copied_ms) / 1000, (killed_ms - kept_ms) / 1000
 
 
