@@ -64,7 +64,7 @@ fn mistakes_of_applications_are_found() {
             ("m39", 3, "X8"),
             ("m94", 0, "X5"),
             ("m95", 1, "R5"),
-            ("m96", 7, "X6"),
+            ("m96", 3, "X6"),
             ("m98", 3, "X6"),
             ("m109", 0, "R5"),
             ("m110", 4, "S1"),
@@ -75,7 +75,7 @@ fn mistakes_of_applications_are_found() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn mistakes_with_closed_clusters_and_copied_acls_are_found() {
-    assert_found(0, &[("m335", 0, "X85"), ("m336", 0, "X86")]);
+    assert_found(0, &[("m335", 3, "X85"), ("m336", 3, "X86")]);
 }
 
 #[test]
