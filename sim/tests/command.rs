@@ -168,7 +168,7 @@ fn mistakes_with_schedules_turns_holds_and_replacements_are_found() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_retention_that_deletes_unfinished_jobs_is_found() {
-    assert_found(932_000_000_000, &[("m165", 0, "X57"), ("m166", 0, "X57"), ("m167", 9, "X57")]);
+    assert_found(932_000_000_000, &[("m165", 0, "X57"), ("m166", 0, "X57"), ("m167", 27, "X57")]);
 }
 
 #[test]
