@@ -16,6 +16,7 @@ pub(super) struct Link {
 
 /// The commands that store one cut.
 struct Storing {
+    /// How many commits a promotion must keep once the cut is stored.
     commits: u64,
     /// The confirmations of an earlier cut that some copies have missed.
     missed: Vec<Order>,
@@ -102,7 +103,11 @@ impl Link {
             Some(Mutant::MissedConfirmationNotRepeated) => Vec::new(),
             _ => missed_confirmations(&statuses),
         };
-        Some(Storing { commits: id.commits, missed, prepares, confirms, has_confirmed: false })
+
+        // A copy that has ended at a cut looks current, so a link sends it nothing.
+        let is_following = statuses.iter().all(|status| status.stable_end().is_some());
+        let commits = if is_following { id.commits } else { 0 };
+        Some(Storing { commits, missed, prepares, confirms, has_confirmed: false })
     }
 
     /// Sends one command. A refusal ends the attempt, but the other commands of its request still arrive.
