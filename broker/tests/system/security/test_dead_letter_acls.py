@@ -11,8 +11,10 @@ def test_a_deny_on_a_queue_covers_its_dead_letters_until_an_acl_names_them(start
     queue.send({"value": "ann earns 5000"})
     assert queue.ack("reject", *queue.take("ann earns 5000")) == ["done"]
 
+    queue.call("POST", "/consumers", {"topic": "payroll.dead", "consumer": "reader"})
+
     def status():
-        return queue.call("GET", "/topics/payroll.dead/messages?partition=0&offset=0")[0]
+        return queue.call("GET", "/topics/payroll.dead/messages?consumer=reader")[0]
 
     assert status() == 200
     node.run("acl", "allow", "*", "read", "--topic", "*")
