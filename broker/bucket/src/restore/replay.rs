@@ -95,6 +95,8 @@ pub struct Findings {
     pub lost_end: Option<Offset>,
     /// Whether the timestamps leave open which records were written before the time of `--until`.
     pub is_end_uncertain: bool,
+    /// Whether the cut has left out a transaction that was uploaded.
+    pub has_left_out: bool,
 }
 
 /// What follows the end of the copy.
@@ -326,6 +328,7 @@ impl Replay {
         let (mut chunk, version) = self.take_chunk()?;
         if let Some(cut) = &self.extent.cut {
             let batches = chunk.batches.into_iter().flat_map(Batches::new).flatten();
+            let batches = batches.inspect(|batch| self.findings.has_left_out |= cut.excludes(batch));
             chunk.batches = batches.map(|batch| cut.filter(&batch)).collect();
         }
         if let Some(until) = self.extent.until {

@@ -14,6 +14,7 @@ pub struct Cautions {
     pub skipped_input: Vec<String>,
     transactional: Vec<String>,
     has_recent_transactions: bool,
+    shortened: Vec<String>,
     undeleted: Vec<String>,
     unordered: Vec<String>,
 }
@@ -30,6 +31,7 @@ impl Cautions {
         let copies = || outcomes.values().flatten();
         let name_if = |applies: fn(&Copied) -> bool| copies().any(applies).then(|| name.to_owned());
         self.transactional.extend(name_if(|it| it.has_transactions));
+        self.shortened.extend(name_if(|it| it.findings.has_left_out));
         self.undeleted.extend(name_if(|it| it.offsets.start < it.findings.deleted_end.as_i64()));
         self.unordered.extend(name_if(|it| it.findings.is_end_uncertain));
         self.has_recent_transactions |= copies().any(|it| it.has_recent_transactions);
@@ -47,11 +49,16 @@ impl Cautions {
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
-        let all: [(&[String], &str); 4] = [
+        let all: [(&[String], &str); 5] = [
             (
                 self.partial_transactions(),
                 "may contain only a part of a transaction, and an exactly-once program will repeat work. Rebuild the \
                  counts and balances that depend on these records",
+            ),
+            (
+                &self.shortened,
+                "will lack the transactions after the newest cut, so that each transaction is whole. A restore with \
+                 --allow-partial-transactions keeps their records",
             ),
             (
                 &self.skipped_input,

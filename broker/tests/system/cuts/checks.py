@@ -64,10 +64,13 @@ def check_includes(case: Case, law: str, found: Collection[Any], wanted: Collect
     case.check(f"{law}: {len(wanted)}", wanted and not missing, f"{len(missing)} are missing, such as {missing[:3]}")
 
 
-def check_restore(case: Case, bank: Bank, target: Site, *flags: object) -> Books:
+def check_restore(case: Case, bank: Bank, target: Site, *flags: object, leaves_out: bool = False) -> Books:
     said = case.restore(target, *flags)
     warnings = [warning for warning in said["warnings"] if "a part of a transaction" in warning]
     case.same("the restore warns of no partial transaction", said["partial-transactions"] + warnings, [])
+
+    if leaves_out:
+        case.check("the restore says that it leaves transactions out", "newest cut" in str(said["warnings"]), said)
 
     books = check_whole(case, target, "after the restore")
     check_recovery_point(case, bank, books, said["recovery-point-ms"])

@@ -42,7 +42,7 @@ def test_uploads_that_end_at_different_transactions(case: Case) -> None:
         bank.lose_site()
 
     spare = case.spare()
-    books = check_restore(case, bank, spare)
+    books = check_restore(case, bank, spare, leaves_out=True)
     check_recovery_point(case, bank, books, promised_ms)
 
     lenient = case.spare()
