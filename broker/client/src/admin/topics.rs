@@ -12,6 +12,9 @@ use crate::api::text;
 use crate::client::Client;
 use crate::error::Error;
 
+/// Kafka's operation Delete, among the authorized operations of a response.
+const DELETE_BIT: i32 = 1 << 6;
+
 /// A topic to create.
 #[derive(Clone, Debug, Default)]
 pub struct NewTopic {
@@ -88,7 +91,7 @@ impl Client {
     /// Fails if the cluster has `delete.topic.enable=false`. Unlike reading that config, this needs no permission: the
     /// request is for a name that no topic can have, and a broker checks the config before the name and the ACLs.
     ///
-    /// Also fails if the last records of `topic` cannot be backed up.
+    /// Also fails if the last records of `topic` cannot be backed up, or if the user may not delete it.
     pub(crate) async fn check_deletable(&self, topic: &str) -> Result<(), Error> {
         use ResponseError::{PolicyViolation, TopicDeletionDisabled};
         let name = topic.as_bytes().to_vec().into();
@@ -98,8 +101,20 @@ impl Client {
             Err(error) if matches!(error.code(), None | Some(TopicDeletionDisabled | PolicyViolation)) => {
                 Err(error)
             }
-            _ => Ok(()),
+            _ => self.check_may_delete(topic).await,
         }
+    }
+
+    async fn check_may_delete(&self, topic: &str) -> Result<(), Error> {
+        let request = Self::metadata_request(Some(&[topic])).with_include_topic_authorized_operations(true);
+        let Some(found) = self.call_any(&request).await?.topics.pop() else { return Ok(()) };
+
+        let error = ResponseError::TopicAuthorizationFailed;
+        let lacks_delete = found.error_code == 0 && found.topic_authorized_operations & DELETE_BIT == 0;
+        if lacks_delete || found.error_code == error.code() {
+            return Error::check(error.code(), Some(&format!("not authorized to delete topic '{topic}'")));
+        }
+        Ok(())
     }
 
     /// Deletes a topic.

@@ -62,11 +62,7 @@ impl Client {
         }
 
         // The group comes first: it refuses while it has members, or dead letters that are not written.
-        for group in [name.to_owned(), format!("{name}{REDRIVE_INFIX}{name}")] {
-            if self.describe_group(&group).await?.is_some() {
-                unless_absent(self.delete_group(&group).await)?;
-            }
-        }
+        self.delete_group_if_present(name).await?;
 
         // Clients of SQS create a missing queue by themselves, and the new queue must keep its configs.
         let deletes_topic_last = topics == [name] && self.has_sqs_configs(name).await?;
@@ -76,7 +72,16 @@ impl Client {
         for topic in topics {
             unless_absent(self.delete_topic(topic).await)?;
         }
+
+        self.delete_group_if_present(&format!("{name}{REDRIVE_INFIX}{name}")).await?;
         if deletes_topic_last { Ok(()) } else { self.delete_group_configs(name).await }
+    }
+
+    async fn delete_group_if_present(&self, group: &str) -> Result<(), Error> {
+        if self.describe_group(group).await?.is_some() {
+            unless_absent(self.delete_group(group).await)?;
+        }
+        Ok(())
     }
 
     async fn delete_group_configs(&self, name: &str) -> Result<(), QueueError> {
