@@ -88,7 +88,7 @@ async fn end_transactions(
     let mut ending = Ending::default();
     if allows_partial {
         keep_all(destination, status.topics.iter().flat_map(TopicStatus::copies).collect()).await?;
-        ending.may_be_partial = true;
+        ending.uncut.extend(status.topics.iter().map(|topic| topic.name.clone()));
         return Ok(ending);
     }
 
@@ -246,11 +246,13 @@ fn accepted(difference: Difference) -> Difference {
 
 fn general_warning(report: &Report, ending: &Ending) -> String {
     let has = |kind| report.differences.iter().any(|it| it.kind == kind);
-    let repeats = match ending.may_be_partial {
-        true => {
-            "a transaction may have been copied to only some of its partitions, and groups may read records again"
-        }
-        false => "groups that commit outside transactions may read records again",
+    let repeats = match ending.uncut.is_empty() {
+        true => "groups that commit outside transactions may read records again".to_owned(),
+        false => format!(
+            "there is no cut for {}. In those, a transaction may have been copied to only some of its partitions, \
+             and groups may read records again",
+            named(&Vec::from_iter(ending.uncut.iter().cloned()), "topic")
+        ),
     };
     let mut warning =
         format!("{repeats}. A group that was created just before the link stopped copying has no offsets");

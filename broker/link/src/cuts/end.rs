@@ -19,8 +19,8 @@ const RETRY: RetryPolicy = RetryPolicy::within(Duration::from_secs(30));
 /// What a forced promotion has done about transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Ending {
-    /// Whether a copy has no cut, and so may contain a part of a transaction.
-    pub(crate) may_be_partial: bool,
+    /// The topics without a cut, which may contain a part of a transaction.
+    pub(crate) uncut: BTreeSet<String>,
     /// The topics whose later transactions are hidden.
     pub(crate) shortened: BTreeSet<String>,
     /// The offsets of the transactional groups at the cut.
@@ -62,14 +62,14 @@ pub(crate) async fn end_at_cut(
     let mut copies: Vec<Copy> = topics.iter().flat_map(|topic| topic.copies()).collect();
     let found = destination.cut_statuses(&partitions_of(&copies)).await.known;
     if found.values().all(|status| status.cuts.is_none()) {
-        ending.may_be_partial = true;
+        ending.uncut.extend(topics.iter().map(|topic| topic.name.clone()));
         return Ok(());
     }
 
     // A copy without a leader may have the only confirmation of the newest cut, unless the source has no transactions.
     if found.len() < copies.len() && !found.values().any(has_transactions) {
-        copies.retain(|(at, _)| found.contains_key(at));
-        ending.may_be_partial = true;
+        let leaderless = copies.extract_if(.., |(at, _)| !found.contains_key(at));
+        ending.uncut.extend(leaderless.map(|((name, _), _)| name));
     }
 
     send(destination, &RETRY, copies.iter().map(|copy| (copy.clone(), CutCommand::Freeze)).collect()).await?;
@@ -81,7 +81,7 @@ pub(crate) async fn end_at_cut(
         let status = &frozen[&at];
         let Some((cuts, cut)) = status.cuts.as_ref().and_then(|cuts| Some((cuts, cuts.choose(all.clone())?)))
         else {
-            ending.may_be_partial |= status.end > Offset::ZERO;
+            ending.uncut.extend((status.end > Offset::ZERO).then(|| at.0.clone()));
             commands.push(((at, id), CutCommand::KeepAll));
             continue;
         };
