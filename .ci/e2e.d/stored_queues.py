@@ -164,8 +164,12 @@ def _check_sqs(node: Node, in_flight: steps.Message, report: Report) -> None:
     found = attributes["MessageRetentionPeriod"], policy["deadLetterTargetArn"], tags
     same(report, "the queue has its attributes and tags", found, (str(DAY), steps.arn("letters"), {"team": "shop"}))
 
-    steps.delete(sqs, tasks, in_flight)
-    soon(report, "the old receipt handle deletes its message", lambda: counts(sqs, tasks), (1, 0, 1))
+    # The unpacked directory is a cold copy, so it may reuse the offset of a later handle.
+    entries = [{"Id": "old", "ReceiptHandle": in_flight["ReceiptHandle"]}]
+    failed = sqs.delete_message_batch(QueueUrl=tasks, Entries=entries).get("Failed", [])
+    same(report, "the old receipt handle is refused", [it["Code"] for it in failed], ["ReceiptHandleIsInvalid"])
+    same(report, "its message stays hidden", counts(sqs, tasks), (1, 1, 1))
+
     (visible,) = steps.receive(sqs, tasks)
     found_message = visible["Body"], visible["MessageAttributes"]["size"]["StringValue"]
     same(report, "the message has its attribute", found_message, ("visible", "7"))
