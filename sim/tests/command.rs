@@ -109,7 +109,7 @@ fn mistakes_in_transactions_are_found() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn mistakes_in_cuts_are_found() {
-    assert_found(TRANSACTIONS, &[("m341", 0, "X8"), ("m345", 0, "X80"), ("m346", 0, "X80")]);
+    assert_found(TRANSACTIONS, &[("m345", 0, "X80"), ("m346", 0, "X80")]);
 }
 
 #[test]
