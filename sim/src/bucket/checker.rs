@@ -25,6 +25,9 @@ impl State {
             return Ok(());
         }
         self.check_choice(request, timeline)?;
+        if self.inherits_blurred(timeline) {
+            return Ok(());
+        }
 
         let mut differences = Vec::new();
         for number in 0..self.histories.len() {
@@ -40,6 +43,13 @@ impl State {
             }
         }
         Err(differences.join("; "))
+    }
+
+    /// Whether a history has begun this timeline, and has also shared an excused timeline with another history. It may
+    /// then inherit the objects of the other history.
+    fn inherits_blurred(&self, timeline: TimelineId) -> bool {
+        let mut founders = self.histories.iter().filter(|history| history.begun.contains(&timeline));
+        founders.any(|history| history.timelines.iter().any(|it| self.blurred.contains(it)))
     }
 
     /// A restore that chooses by itself must not pass over a timeline that was written later.
