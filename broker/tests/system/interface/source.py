@@ -26,7 +26,9 @@ def paths(code: str) -> set[str]:
 
 
 def metrics(code: str) -> set[str]:
-    return set(re.findall(r'\(\s*"((?:flotilla|process)_\w+)",\s*"', code))
+    inline = re.findall(r'\(\s*"((?:flotilla|process)_\w+)",\s*"', code)
+    constants = re.findall(r'_METRIC: &str = "(flotilla_\w+)"', code)
+    return {*inline, *constants}
 
 
 def hidden(code: str) -> set[str]:
