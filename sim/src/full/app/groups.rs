@@ -34,7 +34,8 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
 }
 
 fn view(store: &GroupStore) -> Bytes {
-    let generation = store.generations().find(|(group, _)| **group == name()).map(|(_, generation)| generation);
+    let generation =
+        store.generations().find(|(group, _)| **group == name()).map(|(_, generation)| generation);
     encode(&(generation, store.offsets(&name()), store.time(), layouts::view(store)))
 }
 
