@@ -145,9 +145,10 @@ class Site:
         self.insist("topic", "create", topic, "--if-not-exists", "--partitions", partitions, *flags)
 
     def delete(self, topic: str) -> None:
-        self.attempt("topic", "delete", topic, "--yes")
+        """A cluster refuses the deletion while the topic's last uploads take too long."""
 
         def is_gone() -> bool:
+            self.attempt("topic", "delete", topic, "--yes")
             return all(topic not in self.topics(self.address(node, "kafka")) for node in self.nodes)
 
         until(f"{topic} is deleted", is_gone, WITHIN, every=0.2, ignoring=NOT_YET)
