@@ -84,6 +84,12 @@ impl Closures {
         !self.stops.is_empty()
     }
 
+    /// Whether a broker has not been live yet. It may form a majority for a moment, and then crash.
+    pub(super) fn expects_start(&self, metadata: &Metadata) -> bool {
+        let mut brokers = metadata.brokers().map(|broker| broker.replica.node);
+        self.met.is_empty() || brokers.any(|broker| !self.met.contains(&broker))
+    }
+
     /// Takes the live brokers, including this broker. Returns those that stay.
     pub(super) fn note_live(&mut self, live: &BTreeSet<NodeId>, now: Instant) -> BTreeSet<NodeId> {
         self.met.extend(live);

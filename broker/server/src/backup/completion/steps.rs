@@ -89,7 +89,8 @@ pub(crate) async fn keep_noting_brokers(backend: Arc<ClusterBackend>) {
     loop {
         note_brokers(&backend, bucket);
 
-        let pause = if bucket.closures.read().expects_restart() { POLL } else { IDLE_POLL };
+        let expects_start = bucket.closures.read().expects_start(&backend.metadata());
+        let pause = if expects_start || bucket.closures.read().expects_restart() { POLL } else { IDLE_POLL };
         let _ = timeout(pause, bucket.stop_announced.notified()).await;
     }
 }
