@@ -12,7 +12,7 @@ use broker_core::record::Batch;
 use manager_metadata::PartitionId;
 use raft_core::GroupId;
 
-pub(crate) use self::cuts::CutJudge;
+pub(crate) use self::cuts::CutChecker;
 use crate::full::plan::OFFSETS;
 use crate::invariant::{Checked, Invariant, Violation};
 

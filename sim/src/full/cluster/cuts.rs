@@ -7,7 +7,7 @@ use broker_coordinators::transaction::cut::{self, Cut, CutError};
 use super::cut_host::Brokers;
 use super::tasks::Place;
 use super::{Cluster, Event};
-use crate::full::app::transactions::CutJudge;
+use crate::full::app::transactions::CutChecker;
 use crate::full::marks::Mark;
 use crate::full::plan::{Death, Fault, Manner, Micros, PARTITIONS, Shape, Victim};
 use crate::invariant::{Checked, Invariant, Violation};
@@ -28,7 +28,7 @@ pub(super) struct Cuts {
     strikes: u64,
     hurried_until: Micros,
     pub(super) brokers: Brokers,
-    judge: CutJudge,
+    checker: CutChecker,
     attempts: u64,
     /// The latest attempt that has returned a cut.
     succeeded: u64,
@@ -48,7 +48,7 @@ impl Cuts {
             rng,
             hurried_until: 0,
             brokers: Brokers::default(),
-            judge: CutJudge::default(),
+            checker: CutChecker::default(),
             attempts: 0,
             succeeded: 0,
             has_final_cut: false,
@@ -131,7 +131,7 @@ impl Cluster {
 
             it.cuts.succeeded = it.cuts.succeeded.max(attempt);
             it.cuts.has_final_cut |= is_healed && cut.partitions.len() == PARTITIONS.len();
-            it.cuts.judge.judge(&it.transactions.register.borrow(), &cut, &acknowledged)
+            it.cuts.checker.check(&it.transactions.register.borrow(), &cut, &acknowledged)
         })
     }
 }

@@ -18,15 +18,15 @@ struct Bounds {
 
 /// The cuts so far.
 #[derive(Debug, Default)]
-pub(crate) struct CutJudge {
+pub(crate) struct CutChecker {
     /// By the number of the transaction.
     bounds: Vec<Bounds>,
     newest: Option<CutId>,
 }
 
-impl CutJudge {
+impl CutChecker {
     /// Judges a cut that `take` has just returned. `acknowledged` are the commits from before the attempt began.
-    pub(crate) fn judge(&mut self, register: &Register, cut: &Cut, acknowledged: &[usize]) -> Checked {
+    pub(crate) fn check(&mut self, register: &Register, cut: &Cut, acknowledged: &[usize]) -> Checked {
         // The earlier cuts cannot contain a transaction that began after them.
         let unseen = Bounds { newest_without: self.newest, oldest_with: None };
         self.bounds.resize(register.transactions.len(), unseen);
