@@ -37,8 +37,7 @@ pub(crate) enum ControlMessage {
     Report { content: Bytes },
     /// Which version does the receiver's replica of `group` read? See `node/peer/versions.rs`.
     VersionRequest { group: GroupId },
-    /// The reply to the request of `requester`. `version` is `None` if the sender has not opened `group`. A node that does not know
-    /// the request replies that it does not lead, which is decoded as version 0.
+    /// The reply to the request of `requester`. `version` is `None` if the sender has not opened `group`.
     VersionReply { group: GroupId, requester: NodeId, version: Option<u32> },
     /// The entries of the sender's address book, in postcard. See `runtime/driver/addresses.rs`.
     AddressBook { entries: Bytes },

@@ -180,11 +180,9 @@ pub enum Refusal {
     /// Another call has cancelled the change of this node's vote, before the change took effect.
     #[error("another call has cancelled the membership change for node {0}")]
     Superseded(NodeId),
-    /// The leader answers no [queries](crate::Remote::query): it runs an older release of this library, or has no typed
-    /// machine.
+    /// The leader answers no [queries](crate::Remote::query), because it has no typed machine.
     #[error(
-        "the leader of group {0} answers no queries, because it runs an older raft-net or has no typed state \
-         machine: upgrade it, or submit the command"
+        "the leader of group {0} answers no queries, because it has no typed state machine: submit the command"
     )]
     NoQueries(GroupId),
     /// The [`query`](crate::StateMachine::query) method of the leader's machine has returned `None`.

@@ -83,7 +83,6 @@ fn a_list_ends_where_the_table_of_requests_is_full() {
     assert_eq!(net.read(follower), "ab");
 }
 
-/// A leader of an earlier release drops the notes that it does not know.
 #[test]
 fn a_list_advances_without_any_timer_at_a_leader_that_drops_notes() {
     let mut net = Net::new();

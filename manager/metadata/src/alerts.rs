@@ -43,7 +43,7 @@ pub struct Alerts {
     pub repeated_elections: Option<GroupId>,
     /// The records that it cannot read in partitions without another replica.
     pub damaged: Vec<DamagedRecords>,
-    /// Its disk. `None` from a manager, and from a broker of an earlier version.
+    /// Its disk. `None` from a manager.
     pub disk: Option<DiskReport>,
     /// Other work that it stops or drops, and what to do. Each text continues "broker 1 ".
     pub problems: Vec<String>,
@@ -61,8 +61,7 @@ pub struct Alerts {
     pub has_slow_disk: bool,
     /// Whether its present sync, its last one, or a running read has taken 10 seconds or more.
     pub has_hanging_disk: bool,
-    /// How long its syncs took in the last second, including a sync that has not ended. `None` if the disk was idle,
-    /// and from a broker that does not know feature level 14.
+    /// How long its syncs took in the last second, including a sync that has not ended. `None` if the disk was idle.
     pub sync_ms: Option<u64>,
     /// The bytes per second of the busiest partitions that it leads.
     pub traffic: Vec<(GroupId, u64)>,
@@ -72,7 +71,7 @@ pub struct Alerts {
     pub has_refused_certificate: bool,
     /// The time up to which the bucket has all that it leads, in milliseconds since 1970. `None` if it cannot say.
     pub recovery_point_ms: Option<i64>,
-    /// What that recovery point covers. `None` from a broker that does not know feature level 11.
+    /// What that recovery point covers.
     pub backup_coverage: Option<Coverage>,
     /// The size of the other timelines and clusters in the bucket. Only the broker that writes the catalog measures it.
     pub other_backup_bytes: Option<u64>,

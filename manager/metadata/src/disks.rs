@@ -151,7 +151,7 @@ impl DiskReport {
     }
 }
 
-/// The reports of all brokers. A broker of an earlier version sends none, and everything fits on its disk.
+/// The reports of all brokers. Everything fits on the disk of a broker that has sent none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Disks {
     reports: BTreeMap<BrokerId, DiskReport>,

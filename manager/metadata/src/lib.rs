@@ -37,6 +37,3 @@ pub mod usage;
 pub use client::ManagerClient;
 pub use machine::{MetadataMachine, MetadataView};
 pub use state::*;
-
-/// Another name for [`BrokerRegistration`], which programs built on the `manager` crate use.
-pub type Introduction = BrokerRegistration;

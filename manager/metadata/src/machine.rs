@@ -222,8 +222,7 @@ mod tests {
         assert!(!view.versions.has_changed().unwrap(), "an entry that changes nothing is not published");
     }
 
-    /// Managers of an older version used to skip entries that they could not read. From then on their metadata differed
-    /// from that of the others, and nothing showed it.
+    /// A manager that skipped the entry would have other metadata than the others, and nothing would show it.
     #[test]
     fn the_machine_stops_at_an_entry_that_it_cannot_read() {
         let mut long = register(1).encode().to_vec();

@@ -78,15 +78,6 @@ fn released_messages_are_read_and_written_as_before() {
 }
 
 #[test]
-fn a_node_that_does_not_know_version_requests_reads_version_0() {
-    let request = request_id(RECEIVER, GROUP.as_u64(), 0);
-    let reply = frame(VERSIONS, FrameBody::SubmitReply { request, taken: Taken::NotLeader });
-
-    let expected = ControlMessage::VersionReply { group: GROUP, requester: RECEIVER, version: Some(0) };
-    assert_eq!(ControlMessage::decode(&reply), Some(expected));
-}
-
-#[test]
 fn commands_and_malformed_calls_are_not_control_messages() {
     let other_incarnation = GroupId::new(u32::MAX, 1);
     let cases: [(GroupId, &[u8]); 5] = [

@@ -47,7 +47,7 @@ impl<C: Serialize + DeserializeOwned, A: DeserializeOwned> Remote<C, A> {
         commands: Codec<C>,
         downgrade: fn(C) -> Option<Downgraded>,
     ) -> Self {
-        let route = Route::Remote(Some(caller));
+        let route = Route::Remote(caller);
         Self { node, id, timeout: TIMEOUT, route, commands, downgrade, answers: PhantomData }
     }
 
@@ -119,11 +119,10 @@ impl<C: Serialize + DeserializeOwned, A: DeserializeOwned> Remote<C, A> {
     /// [`Refusal::NotAQuery`], [`Refusal::QueryFailed`], [`Refusal::AnswerTooLarge`] and [`Refusal::NoQueries`]. After
     /// `NoQueries`, you can submit the same command instead.
     pub fn query(&self, command: C) -> impl Future<Output = Result<A, RequestError>> + Send + use<C, A> {
-        let Route::Remote(Some(caller)) = self.route else {
+        let Route::Remote(caller) = self.route else {
             unreachable!("only the handles of members use other routes, and they never query")
         };
-        let answer =
-            Self { route: Route::Remote(Some(caller.querying())), ..self.clone() }.submit_once(&command);
+        let answer = Self { route: Route::Remote(caller.querying()), ..self.clone() }.submit_once(&command);
 
         async move {
             let refusal = match answer.await {

@@ -28,7 +28,7 @@ struct Described {
     state: Option<Shape>,
 }
 
-/// What a leader adds to [`Described`]. Earlier versions send nothing there, and ignore it.
+/// What a leader adds to [`Described`].
 #[derive(Default, Serialize, Deserialize)]
 struct Additions {
     answer: Option<Shape>,
@@ -74,13 +74,9 @@ impl Types {
     /// What a leader tells a replica that joins it, or a remote caller.
     pub(crate) fn describe_as_leader(&self, first_state: Option<FirstState>) -> Vec<u8> {
         let additions = Additions { answer: self.answer.map(|trace| trace()), first_state };
+        // A caller of the previous release sends no query without this flag.
         let answers_queries = true;
         postcard::to_extend(&(additions, answers_queries), self.describe()).expect("these types encode")
-    }
-
-    /// Whether the leader that has described its types answers remote queries. Earlier versions end before that flag.
-    pub(crate) fn answers_queries(described: &[u8]) -> bool {
-        matches!(postcard::from_bytes::<(Described, Additions, bool)>(described), Ok((_, _, true)))
     }
 
     /// The first state of the leader that has described its types.
@@ -154,16 +150,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_flag_for_queries_is_compatible_with_earlier_releases() {
-        let types = Types::new::<u64>(0, |_| true).with_answer::<u64>();
-        let additions = Additions { answer: Some(trace::<u64>()), first_state: None };
-        let earlier = postcard::to_extend(&additions, types.describe()).unwrap();
-        let present = types.describe_as_leader(None);
+    fn a_description_ends_with_the_flag_for_queries() {
+        let described = Types::new::<u64>(0, |_| true).with_answer::<u64>().describe_as_leader(None);
+        let (_, additions, flag): (Described, Additions, bool) = postcard::from_bytes(&described).unwrap();
 
-        assert!(Types::answers_queries(&present));
-        assert!(!Types::answers_queries(&earlier));
-        assert!(!Types::answers_queries(&types.describe()));
-        assert!(present.starts_with(&earlier));
-        assert_eq!(Additions::of(&present).answer, additions.answer);
+        assert!(flag);
+        assert_eq!(additions.answer, Some(trace::<u64>()));
     }
 }

@@ -227,7 +227,7 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
             }
             Step::SubmitRemote(node, command) => {
                 let host = self.host(node);
-                let route = Route::Remote(Some(self.world.program(host).caller));
+                let route = Route::Remote(self.world.program(host).caller);
                 self.world.submit(host, self.commands.encode_checked(&command), route);
             }
             Step::SubmitForeign(node, command) => self.submit_foreign(self.host(node), command),
@@ -289,7 +289,7 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
     /// [`check`](Self::check) makes sure that the answer belongs to a state that the group had during the call.
     pub fn query(&mut self, node: u64, command: C) -> Call {
         let host = self.host(node);
-        let route = Route::Remote(Some(self.world.program(host).caller.querying()));
+        let route = Route::Remote(self.world.program(host).caller.querying());
 
         Call(self.world.submit(host, self.commands.encode_checked(&command), route))
     }

@@ -65,7 +65,7 @@ pub(super) struct Recorded<V> {
 
 impl<V> Recorded<V> {
     pub(super) fn is_query(&self) -> bool {
-        matches!(self.route, Route::Remote(Some(caller)) if caller.is_querying())
+        matches!(self.route, Route::Remote(caller) if caller.is_querying())
     }
 }
 

@@ -180,7 +180,7 @@ impl<V> World<V> {
             let number = self.history.begin(self.now, host, Request::Command(None));
             let call = &mut self.history.calls[number];
             call.command = Some(meant);
-            call.route = Route::Remote(Some(caller));
+            call.route = Route::Remote(caller);
             call.is_foreign = true;
 
             self.send_command(number, sent);

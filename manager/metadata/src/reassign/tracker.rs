@@ -26,7 +26,7 @@ const POSTPONED_FOR: Duration = Duration::from_secs(60);
 /// A new leading manager waits for this long at least before a broker counts as lost.
 pub const SECOND_LOOK: Duration = Duration::from_secs(30);
 
-/// Moves wait this long for a broker's first disk report. A broker of an earlier version never sends one.
+/// Moves wait this long for a broker's first disk report.
 const REPORT_WAIT: Duration = Duration::from_secs(10);
 
 /// After a disk has passed a threshold, its replicas stay this long. The same cause may have filled the other disks,

@@ -113,7 +113,7 @@ impl Node {
         change: MembershipChange,
     ) {
         let answer = if self.leaves_no_leader(id, &change) {
-            // A node of an earlier version drops the note, and could not decode a new kind of `ChangeError`.
+            // `ChangeError` is part of the wire format and cannot grow, so a note gives the real reason.
             self.host.send_note(id, from, &Note::NoVoterMayLead { request });
             ChangeAnswer::Refused(ChangeError::NoMajority { silent: self.me.node })
         } else {

@@ -35,8 +35,8 @@ const UNCHECKED_BYTES_MAX: usize = 4 << 20;
 pub(crate) enum Route {
     /// The replica on this node forwards the command to each leader, and gives the answer.
     Replica,
-    /// This node needs no replica. With a caller, the command is sent only to a leader whose types fit the caller's.
-    Remote(Option<Caller>),
+    /// This node needs no replica. The command is sent only to a leader whose types fit the caller's.
+    Remote(Caller),
     /// This node appends the command while it leads in this term, or no node does.
     Leader(Term),
 }
@@ -45,18 +45,6 @@ impl Node {
     /// Replicates a command. See [`Logs::submit`](crate::log_machine::Logs::submit).
     pub fn submit(&mut self, now: Time, ticket: Ticket, group: GroupId, command: Bytes, timeout: Duration) {
         self.submit_as(now, ticket, group, (command, Route::Replica), timeout);
-    }
-
-    /// Like [`Node::submit`], also for a group that has no replica here. See [`NodeHandle::remote`](crate::NodeHandle::remote).
-    pub fn submit_remote(
-        &mut self,
-        now: Time,
-        ticket: Ticket,
-        group: GroupId,
-        command: Bytes,
-        timeout: Duration,
-    ) {
-        self.submit_as(now, ticket, group, (command, Route::Remote(None)), timeout);
     }
 
     /// Replicates a command on any route.
@@ -118,7 +106,7 @@ impl Node {
 
         let mut command = Command::new(request, command, matches!(route, Route::Remote(_)));
         match route {
-            Route::Remote(caller) => command.caller = caller,
+            Route::Remote(caller) => command.caller = Some(caller),
             Route::Leader(term) if !self.has(Mutant::ForwardsLeaderCommands) => command.own_term = Some(term),
             Route::Leader(_) | Route::Replica => {}
         }

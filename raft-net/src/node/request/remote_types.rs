@@ -9,7 +9,6 @@ use crate::node::peer::note::Note;
 use crate::node::request::leader_types::{Caller, Verdict};
 use crate::node::{Mutant, Node, limits};
 use crate::outcome::Refusal;
-use crate::schema::Types;
 
 impl Node {
     /// Compares a caller's types with those of a leader. `None` until that leader has described them.
@@ -43,7 +42,7 @@ impl Node {
         };
 
         // A leader without a typed machine would drop a query without a reply.
-        let verdict = if caller.is_querying() && !Types::answers_queries(described) {
+        let verdict = if caller.is_querying() && described.is_empty() {
             Err(Refusal::NoQueries(id))
         } else {
             (caller.types)().check_as_caller(described, node == self.me.node).map_err(Refusal::OtherTypes)

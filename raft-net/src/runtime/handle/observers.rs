@@ -74,14 +74,13 @@ impl NodeHandle {
             });
             let inquiry = inquiry.await.ok_or(UnknownReason::Stopped)?;
 
-            // The node answers in order. If it tells its progress and sends no report, it runs an earlier version.
-            let progress = self.placement().ask_replicas(vec![(group, node)], left().min(20 * POLL)).await;
+            // The node answers in order, so its report arrives before its progress.
+            self.placement().ask_replicas(vec![(group, node)], left().min(20 * POLL)).await;
             let reports =
                 self.look(move |me, _| me.end_inquiry(inquiry)).await.ok_or(UnknownReason::Stopped)?;
             match reports.get(&node) {
                 Some(report) if report.is_fenced => return Err(Refusal::ObserverFenced(node).into()),
                 Some(report) if report.applied >= commit => return Ok(()),
-                None if progress.values().any(|progress| progress.commit >= commit) => return Ok(()),
                 _ => tokio::time::sleep(POLL.min(left())).await,
             }
         }
