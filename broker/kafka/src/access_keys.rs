@@ -3,13 +3,14 @@
 //! A key logs in as its user, so keys follow the rules for passwords. The caller checks Alter or Describe on the
 //! cluster, and the managers check that only a superuser changes the keys of a superuser.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use broker_core::protocol::access_keys::{CreatedKey, ListedKey};
 use broker_core::service::{Backend, SecurityError};
 use manager_metadata::AccessRefused;
 use manager_metadata::access::{Access, AccessChange, AccessKey, KeyId, UserName};
 use manager_metadata::auth::Audit;
+use manager_metadata::clock::now_ms;
 
 use crate::session::Session;
 
@@ -26,8 +27,7 @@ pub enum CreateError {
 
 /// A random key with the present time. `None` if the operating system provides no random numbers.
 pub fn generate(user: UserName) -> Option<AccessKey> {
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    AccessKey::generate(user, i64::try_from(now.as_millis()).unwrap_or(i64::MAX))
+    AccessKey::generate(user, now_ms())
 }
 
 /// All keys, sorted by user.

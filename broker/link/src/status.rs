@@ -6,6 +6,7 @@ use broker_client::offsets::partitions;
 use broker_client::{Client, TopicPartition};
 use broker_core::link::{LinkState, LinkTotals, problems};
 use broker_core::record::now_ms;
+use flotilla_ops::input::units::show_estimate;
 use manager_metadata::configs::table::LINK_PROBLEMS;
 use uuid::Uuid;
 
@@ -111,11 +112,9 @@ pub fn time_left(before: &LinkTotals, now: &LinkTotals, elapsed: Duration) -> Op
 pub fn in_words(totals: &LinkTotals, time_left: Option<Duration>) -> String {
     let LinkTotals { records, lag_records, .. } = *totals;
     let all = records.saturating_add(lag_records);
-    let left = match time_left.map(|left| left.as_secs() + 1) {
-        None => String::new(),
-        Some(seconds @ ..120) => format!(", about {seconds} s left"),
-        Some(seconds) => format!(", about {} min left", seconds / 60),
-    };
+    let left = time_left
+        .map(|left| format!(", about {} left", show_estimate(left.as_secs() + 1)))
+        .unwrap_or_default();
     format!(
         "Copied {records} of {all} records ({} %){left}.",
         u128::from(records) * 100 / u128::from(all.max(1))

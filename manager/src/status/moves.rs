@@ -1,6 +1,6 @@
 //! What the status, the dry run and the drain say about moves, new preferred leaders and demotions.
 
-use flotilla_ops::input::units::show_size;
+use flotilla_ops::input::units::{show_estimate, show_size};
 use flotilla_ops::table::count;
 use manager_metadata::clock::now_ms;
 use manager_metadata::reassign::balance::Imbalance;
@@ -83,7 +83,7 @@ pub(crate) fn remaining(progress: &MoveProgress) -> String {
     match progress.remaining_seconds {
         _ if progress.is_paused => format!("{bytes}, paused"),
         Some(seconds) => {
-            format!("{bytes} at {}/s, about {}", show_size(progress.bytes_per_second), roughly(seconds))
+            format!("{bytes} at {}/s, about {}", show_size(progress.bytes_per_second), show_estimate(seconds))
         }
         None => bytes,
     }
@@ -93,7 +93,7 @@ fn demoted(broker: BrokerId, demotion: Demotion, now_ms: i64) -> String {
     let remedy = match demotion {
         Demotion::Maintenance { until_ms } => format!(
             ", and is not replaced during the next {}. To end the demotion: flotilla cluster demote {broker} --undo",
-            roughly(until_ms.saturating_sub(now_ms).max(0).unsigned_abs() / 1_000)
+            show_estimate(until_ms.saturating_sub(now_ms).max(0).unsigned_abs() / 1_000)
         ),
         Demotion::SlowDisk => {
             ". The demotion ends after a minute of fast syncs, or later if it has recurred".to_owned()
@@ -104,12 +104,4 @@ fn demoted(broker: BrokerId, demotion: Demotion, now_ms: i64) -> String {
     format!(
         "broker {broker} is demoted {demotion}, so it leads only what no fit broker can take over{remedy}"
     )
-}
-
-fn roughly(seconds: u64) -> String {
-    match seconds {
-        ..120 => format!("{seconds} s"),
-        120..7_200 => format!("{} min", (seconds + 30) / 60),
-        _ => format!("{:.1} h", seconds as f64 / 3_600.0),
-    }
 }

@@ -174,6 +174,15 @@ pub fn show_millis(millis: u64) -> String {
     if parts.is_empty() { count(0, "second") } else { parts.join(" ") }
 }
 
+/// An estimated duration for people, such as `40 s` or `5 min`.
+pub fn show_estimate(seconds: u64) -> String {
+    match seconds {
+        ..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} min", (seconds + 30) / 60),
+        _ => format!("{:.1} h", seconds as f64 / 3_600.0),
+    }
+}
+
 /// A size for people, such as `1.5 MB`.
 pub fn show_size(bytes: u64) -> String {
     let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
