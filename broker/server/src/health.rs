@@ -9,6 +9,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use broker_core::share::Necessity;
 use broker_gateway::Gateway;
 use broker_gateway_admin::GroupMonitor;
 use broker_kafka::Port;
@@ -149,6 +150,7 @@ pub(super) async fn send_alerts(
             certificates.has_refused_files || backend.listeners.has_refused_files();
         alerts.relies_on_access_control =
             backend.exposure.is_secured_on_network && !backend.exposure.requires_login;
+        alerts.waits_for_jobs = Some(backend.shares.held_up_handovers().contains(&Necessity::Required));
         alerts.busiest_clients = port.busiest_clients();
         alerts.repeated_elections = repeated_elections;
         alerts.unconfirmed_configs = unconfirmed.map(|it| it.values);

@@ -1039,6 +1039,9 @@ components:
           description: >-
             Whether every partition keeps an in-sync majority without the broker, no write would have to wait for a slow
             disk, and the broker can rejoin
+        waits_for_jobs:
+          type: [boolean, 'null']
+          description: Whether the broker's handovers wait for running jobs. Null if the broker has not reported that
         disk:
           type: [object, 'null']
           description: The broker's file system. Null while the broker is unavailable

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use flotilla_ops::{note, output, progress, table};
-use manager_metadata::reassign::leadership::WAITS_FOR_JOBS;
 use raft_core::NodeId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -26,6 +25,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// After so many looks without a handover, `demote` gives up.
 const HANDOVER_ROUNDS: u32 = 10;
+/// The same for a broker that does not say whether it waits for jobs, as in a rolling upgrade.
+const SILENT_HANDOVER_ROUNDS: u32 = 300;
 
 /// The status after the elections that are in progress. A manager of an earlier version ignores the parameter.
 const STATUS: &str = "/v1/status?settled=true";
@@ -213,7 +214,8 @@ pub(crate) fn wait_until_handed_over(managers: &Managers, broker: NodeId) -> any
     let mut printed = Printed::default();
     loop {
         let (status, _) = read_current(managers)?;
-        let leads = status.brokers.iter().find(|it| it.id == broker.as_u64()).map_or(0, |it| it.leads);
+        let own = status.brokers.iter().find(|it| it.id == broker.as_u64());
+        let leads = own.map_or(0, |it| it.leads);
         if leads == 0 {
             output::print(format_args!("broker {broker} leads no partitions\n"))?;
             return Ok(ExitCode::SUCCESS);
@@ -229,8 +231,10 @@ pub(crate) fn wait_until_handed_over(managers: &Managers, broker: NodeId) -> any
         idle_rounds = if leads < fewest || jobs.is_some() { 0 } else { idle_rounds + 1 };
         printed.update(jobs.into_iter().collect());
         fewest = fewest.min(leads);
+
+        let is_silent = own.is_some_and(|it| it.waits_for_jobs.is_none());
         anyhow::ensure!(
-            idle_rounds < HANDOVER_ROUNDS,
+            idle_rounds < if is_silent { SILENT_HANDOVER_ROUNDS } else { HANDOVER_ROUNDS },
             "broker {broker} is demoted, but still leads {}, because no other replica can lead, or the other replicas \
              are on unfit brokers. See: flotilla cluster partitions",
             table::count(leads, "partition")
@@ -292,12 +296,13 @@ fn reasons_to_wait(status: Status, broker: NodeId) -> Vec<(Reason, String)> {
     problems.map(|it| (Reason::Problem(it.kind, it.broker), it.text)).chain(pause).chain(jobs).collect()
 }
 
-/// The broker's notice that its handovers wait for running jobs, if it has one.
+/// The reason to print while the handovers of a broker wait for running jobs.
 fn running_jobs(status: &Status, broker: NodeId) -> Option<(Reason, String)> {
-    let subject = format!("broker {broker} ");
-    let notice = status.notices.iter().find(|it| it.starts_with(&subject) && it.contains(WAITS_FOR_JOBS))?;
+    let waits = status.brokers.iter().any(|it| it.id == broker.as_u64() && it.waits_for_jobs == Some(true));
+    let text =
+        format!("broker {broker} waits for the running jobs of Kafka clients, for at most one lock duration");
 
-    Some((Reason::RunningJobs, notice.clone()))
+    waits.then_some((Reason::RunningJobs, text))
 }
 
 fn show(moved: u64, all: u64, remaining: &str) {
@@ -322,6 +327,7 @@ mod tests {
             may_stop: true,
             disk: None,
             demoted: None,
+            waits_for_jobs: None,
         };
         let demoted = BrokerStatus { id: 2, demoted: Some("maintenance".to_owned()), ..ended.clone() };
         let brokers = [ended, demoted];

@@ -99,12 +99,14 @@ pub struct BrokerStatus {
     /// Whether every partition keeps a majority of good copies if this broker stops now, and it can rejoin. A copy on a
     /// full or slow disk is not good.
     pub may_stop: bool,
-    /// Its disk. `None` while the broker is away, and for a broker of an earlier version.
+    /// Its disk. `None` while the broker is away.
     #[serde(default)]
     pub disk: Option<DiskUse>,
     /// Why it is demoted: `maintenance`, `slow-disk`, `hanging-disk` or `expired-certificate`.
     #[serde(default)]
     pub demoted: Option<String>,
+    /// Whether its handovers wait for the running jobs of Kafka clients. `None` if it has not said.
+    pub waits_for_jobs: Option<bool>,
 }
 
 impl BrokerStatus {
@@ -202,7 +204,7 @@ impl Status {
                 || cannot_rejoin
                 || reports::has_refused_certificate(view, alerts, broker)
                 || (is_copying || needs_draining) && broker.state == BrokerState::Draining;
-            broker_status(view, broker, tally)
+            broker_status(view, broker, tally, alerts.get(&broker.id()))
         });
         let brokers: Vec<BrokerStatus> = brokers.collect();
         let slow_commits = storage::slow_commits(&partitions, &view.full, &slow);
@@ -277,7 +279,7 @@ fn tallies(
     tallies
 }
 
-fn broker_status(view: &ClusterView, broker: &Broker, tally: Tally) -> BrokerStatus {
+fn broker_status(view: &ClusterView, broker: &Broker, tally: Tally, alerts: Option<&Alerts>) -> BrokerStatus {
     let id = broker.id();
     let is_live = is_there(view, id);
     let away =
@@ -294,6 +296,7 @@ fn broker_status(view: &ClusterView, broker: &Broker, tally: Tally) -> BrokerSta
         partitions: tally.partitions,
         leads: tally.leads,
         may_stop: !tally.is_needed,
+        waits_for_jobs: alerts.and_then(|alerts| alerts.waits_for_jobs),
         disk: view
             .reassignment
             .as_ref()

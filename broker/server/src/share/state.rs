@@ -10,7 +10,6 @@ use broker_core::share::{Handover, Necessity, Readiness, ShareRuntime};
 use flotilla_ops::metrics::MetricsText;
 use futures_util::future::join_all;
 use manager_metadata::finding::Finding;
-use manager_metadata::reassign::leadership::WAITS_FOR_JOBS;
 use parking_lot::{Mutex, MutexGuard};
 use raft_core::GroupId;
 use tokio::sync::Semaphore;
@@ -69,10 +68,15 @@ impl Shares {
         notices
     }
 
-    fn handover_notices(&self) -> impl Iterator<Item = String> {
+    /// One value for each partition whose handover waits for running jobs.
+    pub(crate) fn held_up_handovers(&self) -> Vec<Necessity> {
         let held_up =
             |runtime: &Arc<ShareRuntime>| runtime.with(|leader, now| leader.held_up_handover(now.time));
-        let held_up: Vec<_> = self.running().iter().filter_map(held_up).collect();
+        self.running().iter().filter_map(held_up).collect()
+    }
+
+    fn handover_notices(&self) -> impl Iterator<Item = String> {
+        let held_up = self.held_up_handovers();
 
         let notice = move |necessity| {
             let partitions = match held_up.iter().filter(|it| **it == necessity).count() {
@@ -82,8 +86,8 @@ impl Shares {
             };
             Some(match necessity {
                 Necessity::Required => format!(
-                    "{WAITS_FOR_JOBS} before it hands over {partitions}, and delivers no further jobs from there. That \
-                     takes at most one lock duration"
+                    "waits for the running jobs of Kafka clients before it hands over {partitions}, and delivers no \
+                     further jobs from there. That takes at most one lock duration"
                 ),
                 Necessity::Optional => format!(
                     "keeps leading {partitions} that another broker should lead, because Kafka clients run long jobs \

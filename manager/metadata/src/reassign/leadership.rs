@@ -14,9 +14,6 @@ use raft_net::monitoring::NodeStatus;
 
 use crate::{BrokerId, Demotion, Metadata};
 
-/// Part of a broker's notice while it must hand partitions over, and waits for their jobs.
-pub const WAITS_FOR_JOBS: &str = "waits for the running jobs of Kafka clients";
-
 /// In how many rounds in a row the preferred leader must be ready. A broker that comes and goes does not get its
 /// partitions each time.
 const ROUNDS_BEFORE_RETURN: u32 = 10;

@@ -1,5 +1,6 @@
 //! Opens the connections of hyper's pool: TCP, a tunnel through a proxy if there is one, and TLS.
 
+use std::io;
 use std::sync::Arc;
 
 use hyper::header::USER_AGENT;
@@ -7,8 +8,8 @@ use hyper::{HeaderMap, Uri};
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use tokio::net::lookup_host;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{self, CertificateError, ClientConfig};
 use tower_service::Service;
 
 use super::{AGENT, Proxies, host_of, is_https, is_localhost};
@@ -62,7 +63,16 @@ impl Route {
 
     async fn encrypt(&self, server: &Uri, stream: Box<dyn Io>) -> Result<Stream, ConnectError> {
         let name = ServerName::try_from(host_of(server).to_owned())?;
-        let stream = TlsConnector::from(self.tls.clone()?).connect(name, stream).await?;
-        Ok(Stream::new(stream))
+        let stream = TlsConnector::from(self.tls.clone()?).connect(name, stream).await;
+        Ok(Stream::new(stream.map_err(with_remedy)?))
+    }
+}
+
+fn with_remedy(failure: io::Error) -> ConnectError {
+    match failure.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
+        Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
+            format!("{failure}. To trust a private or self-signed certificate, set SSL_CERT_FILE").into()
+        }
+        _ => failure.into(),
     }
 }

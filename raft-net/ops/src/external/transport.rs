@@ -69,9 +69,6 @@ impl<B: Body<Data: Send, Error: Into<ConnectError>> + Send + Unpin + 'static> Tr
             Ok(head) => Ok(head),
             // hyper does not export the type of this error.
             Err(why) if why.contains("proxy authorization required") => Err(refused_login),
-            Err(why) if why.contains("UnknownIssuer") => Err(SendError::Broken(format!(
-                "{why}. To trust a private or self-signed certificate, set SSL_CERT_FILE"
-            ))),
             Err(why) => Err(SendError::Broken(why)),
         }
     }
