@@ -199,8 +199,8 @@ impl Broker {
         let tasks = BackgroundTasks::default();
         tasks.spawn("cluster time", clock::follow(&client, config.managers.ids().collect()));
         tasks.spawn("gate", gate::watch(client.clone(), config.managers.ids().collect()));
-        // Without the reconciler, no partition is open, so the tasks that look after partitions need no gate.
-        tasks.spawn("reconciler", gate::behind(client.view(), reconciler.run()));
+        // Below the gate, the reconciler opens no partition, so the tasks that look after partitions need no gate.
+        tasks.spawn("reconciler", reconciler.run());
         tasks.spawn("open transactions", transactions::metrics::watch(registry.clone()));
         tasks.spawn("calls of brokers", calls::serve::run(backend.clone()));
         tasks.spawn("uploads", uploads::run(client.clone(), registry.clone()));

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use raft_core::NodeId;
-use tokio::time::{Instant, sleep};
+use raft_core::{GroupId, NodeId};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::ManagerClient;
 use crate::machine::MetadataView;
@@ -88,6 +88,19 @@ impl fmt::Display for LevelTooLow {
 /// Waits until the cluster has a level that this program serves. Returns `false` if the node stops first.
 pub async fn passed(view: &MetadataView) -> bool {
     view.clone().wait_for(|metadata| metadata.level().is_served()).await.is_ok()
+}
+
+/// Waits until the gate is [`passed`], or until this node finds its copy of the metadata damaged.
+///
+/// A damaged copy does not show the level, and only the managers can repair it. Meanwhile the broker's partitions may
+/// need its votes.
+pub async fn passed_or_unknown(client: &ManagerClient) {
+    let is_damaged = || {
+        let root = client.handle().status(GroupId::ROOT);
+        root.is_some_and(|root| root.in_doubt || root.fenced.is_some())
+    };
+
+    while !is_damaged() && timeout(INTERVAL, passed(client.view())).await.is_err() {}
 }
 
 /// Runs a task once the gate is [`passed`].

@@ -22,7 +22,7 @@ use bytes::Bytes;
 use flotilla_ops::task;
 use manager_metadata::client::ReadError;
 use manager_metadata::reassign::tracker::Answers;
-use manager_metadata::{InternalTopic, ManagerClient, Metadata, MetadataView};
+use manager_metadata::{InternalTopic, ManagerClient, Metadata, MetadataView, gate};
 use raft_core::{GroupId, NodeId, ReplicaId};
 use raft_net::log_machine::GroupSpec;
 use raft_net::{FoundLog, HostPort, LogMachine, NodeHandle, OpenGroupError, Refusal};
@@ -116,8 +116,13 @@ impl Reconciler {
         let reporting = sync_times::report(self.client.handle().clone(), cold_reads);
         let _reporting = AbortOnDropHandle::new(task::spawn("sync times", reporting));
 
+        gate::passed_or_unknown(&self.client).await;
         let found = self.client.handle().found_on_disk().iter().filter(|log| !log.is_alone);
         self.open(found.map(found_log).collect()).await;
+        if !gate::passed(&self.view).await {
+            return;
+        }
+
         self.disk.is_recovered = !self.client.handle().placement().lost_disks().await.is_empty();
         loop {
             let mut metadata = self.view.current();
