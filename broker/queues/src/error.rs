@@ -1,6 +1,7 @@
 //! Why an operation on a queue has failed.
 
 use broker_client::Error;
+use broker_core::service::TopicError;
 
 use crate::redrive::RedriveError;
 
@@ -10,6 +11,9 @@ pub enum QueueError {
     /// A request has failed.
     #[error(transparent)]
     Client(#[from] Error),
+    /// The broker in which this crate runs has refused a change.
+    #[error(transparent)]
+    Refused(#[from] TopicError),
     /// An operation on dead letters was refused.
     #[error(transparent)]
     Redrive(RedriveError),

@@ -3,7 +3,7 @@
 //! The queue `NAME` is the topic `NAME`, the share group `NAME` that reads it, and the topic `NAME.dead` for its dead
 //! letters. Nothing else marks a queue, so every Kafka client can use one.
 //!
-//! - [`Queues`] creates, describes, pauses and deletes queues: see the folder `queue`.
+//! - [`Queues`] creates, alters, describes, pauses and deletes queues: see the folder `queue`.
 //! - [`Jobs`] lists, shows, cancels and retries the jobs of any share group in one topic.
 //! - [`redrive`] counts, lists, redrives and discards dead letters.
 //! - [`retention`] says what a change of a topic's limits would delete.
@@ -27,9 +27,10 @@ pub use self::jobs::discard::Discard;
 pub use self::jobs::keys::{Backlog, FirstJob, Obstacle};
 pub use self::jobs::list::{Job, JobList, JobSearch};
 pub use self::jobs::show::JobDetails;
+pub use self::queue::alter::{Changes, QueueConfigs};
 pub use self::queue::attempts::Attempts;
 pub use self::queue::counts::{JobCounts, unfinished_jobs};
-pub use self::queue::create::{FIFO_SUFFIX, NewQueue, OnFailure};
+pub use self::queue::create::{ExactQueue, FIFO_SUFFIX, NewQueue, OnFailure};
 pub use self::queue::describe::{Queue, QueueSettings};
 pub use self::queue::outlook::QueueOutlook;
 pub use self::queue::repeats::deletion_warning;

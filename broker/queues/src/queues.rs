@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use broker_client::groups::GroupList;
 use broker_client::{Client, Error};
+use broker_core::service::Backend;
+use manager_metadata::configs::Author;
 use tokio::time::Instant;
 
 use crate::redrive::shared::Shared;
@@ -17,18 +19,20 @@ pub(crate) const LIST_WITHIN: Duration = Duration::from_secs(10);
 pub struct Queues {
     pub(crate) client: Client,
     pub(crate) redrives: Arc<Shared>,
+    /// See [`Queues::on_behalf_of`].
+    pub(crate) within: Option<(Arc<dyn Backend>, Author)>,
 }
 
 impl Queues {
     /// The queues that the user of `client` may see.
     pub fn new(client: Client) -> Self {
-        Self { client, redrives: Arc::default() }
+        Self { client, redrives: Arc::default(), within: None }
     }
 
     /// A clone that uses a client with other timeouts. The cluster and the user must be the same.
     #[must_use]
     pub fn with_client(&self, client: &Client) -> Self {
-        Self { client: client.clone(), redrives: self.redrives.clone() }
+        Self { client: client.clone(), ..self.clone() }
     }
 
     /// The client that sends all requests.

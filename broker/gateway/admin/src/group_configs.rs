@@ -17,13 +17,14 @@ use broker_queues::QueueError;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use manager_metadata::TopicName;
 use manager_metadata::access::{Operation, Resource};
+use manager_metadata::configs::ConfigChange;
 use manager_metadata::configs::group_table::{DEAD_LETTER_TOPIC, dead_letter_topic};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::admin::Admin;
 use crate::queues::refusal;
-use crate::topics::{CHANGE_WITHIN, Configs, config_change, understood};
+use crate::topics::{CHANGE_WITHIN, Configs, understood};
 
 impl Admin {
     /// All configs of a group, which need not exist.
@@ -57,7 +58,7 @@ impl Admin {
     }
 
     /// Makes all changes or none. The caller checks AlterConfigs on the group.
-    pub async fn alter_group_configs(
+    pub(crate) async fn alter_group_configs(
         &self,
         principal: &Principal,
         name: &str,
@@ -82,7 +83,7 @@ impl Admin {
 
         // The client acts as this node, so only the backend can record the real author.
         let target = ConfigTarget::Group(name.to_owned());
-        let changes = changes.iter().map(config_change).collect();
+        let changes = changes.iter().map(ConfigChange::from).collect();
         Ok(self.backend.alter_configs(target, changes, principal.author(), Intent::Do, CHANGE_WITHIN).await?)
     }
 }

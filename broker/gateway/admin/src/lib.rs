@@ -38,7 +38,7 @@ use broker_gateway::Gateway;
 pub use self::admin::Admin;
 pub use self::monitor::GroupMonitor;
 pub use self::queues::refusal as queue_refusal;
-pub use self::topics::{CHANGE_WITHIN, config_change};
+pub use self::topics::CHANGE_WITHIN;
 
 /// The endpoints, for [`broker_gateway::serve`], which authenticates their requests.
 pub fn routes(gateway: Arc<Gateway>) -> Router {

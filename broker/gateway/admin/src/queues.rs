@@ -157,6 +157,7 @@ impl Admin {
 pub fn refusal(error: QueueError) -> HttpError {
     match error {
         QueueError::Client(error) => error.into(),
+        QueueError::Refused(error) => error.into(),
         QueueError::Redrive(error) => redrive::refusal(error),
         QueueError::Absent(_) | QueueError::NoSuchJob(_) => HttpError::new(StatusCode::NOT_FOUND, error),
         QueueError::Invalid(_) | QueueError::InvalidSetting { .. } => HttpError::invalid(error),

@@ -14,6 +14,7 @@ use broker_gateway::query::Query;
 use broker_queues::retention::{Deletion, Limits};
 use manager_metadata::TopicName;
 use manager_metadata::access::{Operation, Resource};
+use manager_metadata::configs::ConfigChange;
 use manager_metadata::configs::ConfigDef;
 use manager_metadata::configs::sqs::is_of_sqs;
 use manager_metadata::configs::table::{PROVENANCE, TOPIC_CONFIGS};
@@ -21,7 +22,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::admin::Admin;
-use crate::topics::{CHANGE_WITHIN, Configs, config_change, understood};
+use crate::topics::{CHANGE_WITHIN, Configs, understood};
 
 pub(crate) async fn describe(
     State(gateway): State<Admin>,
@@ -139,7 +140,7 @@ pub(crate) async fn alter(
         }
         (None, Some(configs)) => {
             let values = configs.values()?;
-            let changes: Vec<_> = values.iter().map(config_change).collect();
+            let changes: Vec<_> = values.iter().map(ConfigChange::from).collect();
             let deletes = match gateway.may(&principal, Operation::Describe, &Resource::Topic(&name)) {
                 true => {
                     let _turn = gateway.reading.acquire(&principal.client(), 1).await;

@@ -17,7 +17,6 @@ use broker_gateway::query::Query;
 use broker_kafka::of_new_topic;
 use flotilla_ops::input::units;
 use manager_metadata::access::{Operation, Resource};
-use manager_metadata::configs::ConfigChange;
 use manager_metadata::configs::table::CLEANUP_POLICY;
 use manager_metadata::{TopicName, TopicRef};
 use serde::{Deserialize, Serialize};
@@ -59,15 +58,6 @@ impl Configs {
                 Err(_) => Ok((name.as_str(), Some(value.get().to_owned()))),
             });
         values.collect()
-    }
-}
-
-/// The change that sets a config or, without a value, resets it.
-/// Sets a config to the value, or with `None` deletes it.
-pub fn config_change((name, value): &(&str, Option<String>)) -> ConfigChange {
-    match value {
-        Some(value) => ConfigChange::set(name, value),
-        None => ConfigChange::delete(name),
     }
 }
 

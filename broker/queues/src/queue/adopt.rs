@@ -91,10 +91,7 @@ impl Queues {
     }
 
     /// Refuses to start the group at the first record of a topic whose jobs may have run.
-    ///
-    /// # Errors
-    /// [`QueueError::WouldRepeat`]
-    pub async fn check_no_repeats(&self, name: &str) -> Result<(), QueueError> {
+    pub(super) async fn check_no_repeats(&self, name: &str) -> Result<(), QueueError> {
         if self.share_group_reads(name, name).await? {
             return Ok(());
         }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use broker_client::admin::{ConfigChanges, ConfigEntry, Detail, NewTopic};
+use broker_client::admin::{ConfigEntry, Detail, NewTopic};
+use broker_client::groups::GroupOffsets;
 use broker_client::groups::configs::is_default;
 use broker_client::offsets::OffsetSpec;
 use broker_client::{Error, IfAbsent};
@@ -13,9 +14,12 @@ use broker_core::service::share::ShareProgress;
 use kafka_protocol::ResponseError;
 use manager_metadata::TopicName;
 use manager_metadata::configs::JobRetention;
-use manager_metadata::configs::group_table::{SHARE_DELIVERY_ORDER, SHARE_KEY_CHECK, SHARE_ON_FAILURE};
+use manager_metadata::configs::group_table::{
+    GROUP_CONFIGS, SHARE_DELIVERY_ORDER, SHARE_KEY_CHECK, SHARE_ON_FAILURE,
+};
 use serde::{Deserialize, Serialize};
 
+use super::alter::{Changes, QueueConfigs, borrowed, topic_name};
 use super::attempts::Attempts;
 use super::dead_letters::unless_denied;
 use super::describe::Queue;
@@ -74,6 +78,37 @@ pub struct NewQueue {
     /// Set if the caller may not change the configs of an existing topic.
     #[serde(skip)]
     pub keeps_topic_configs: bool,
+    /// Set by SQS, whose attributes have other defaults.
+    #[serde(skip)]
+    pub exact: Option<ExactQueue>,
+}
+
+/// A queue that adopts no topic, inherits no configs from an earlier group, and gets no topic `NAME.dead`.
+#[derive(Clone, Debug, Default)]
+pub struct ExactQueue {
+    /// The configs of the new topic. `None` completes a queue whose topic an earlier attempt has created.
+    pub new_topic: Option<Vec<(String, String)>>,
+    /// They replace the defaults for queues.
+    pub configs: QueueConfigs,
+}
+
+impl ExactQueue {
+    /// Adds the `usual` configs of a group, and deletes the rest of those that have outlived an earlier group.
+    fn completed(&self, usual: Changes, found: &[ConfigEntry]) -> QueueConfigs {
+        let earlier = GROUP_CONFIGS.iter().filter(|config| is_set(found, config.name));
+
+        let mut configs = self.configs.clone();
+        for change in usual.into_iter().chain(earlier.map(|config| (config.name, None))) {
+            if configs.group.iter().all(|(name, _)| *name != change.0) {
+                configs.group.push(change);
+            }
+        }
+        configs
+    }
+}
+
+fn is_set(group: &[ConfigEntry], name: &str) -> bool {
+    group.iter().any(|config| config.name.as_str() == name && !is_default(config))
 }
 
 /// What an ordered queue does with a key whose job is rejected or out of attempts.
@@ -195,15 +230,14 @@ impl NewQueue {
             ("errors.deadletterqueue.copy.record.enable", None, letters.map(|_| "true")),
         ];
 
-        let is_set = |name| present.iter().any(|it| it.name.as_str() == name && !is_default(it));
         let wanted = all.into_iter().filter_map(|(name, chosen, default)| match chosen {
             Some(chosen) => Some((name, chosen.to_string())),
-            None => Some((name, default.filter(|_| !is_set(name))?.to_owned())),
+            None => Some((name, default.filter(|_| !is_set(present, name))?.to_owned())),
         });
         let order = self.ordered.map(|is_ordered| if is_ordered { "key" } else { "none" });
         // Leaving the default in place needs no feature level.
-        let order =
-            order.filter(|order| *order != value(present, ORDER) && (*order == "key" || is_set(ORDER)));
+        let order = order
+            .filter(|order| *order != value(present, ORDER) && (*order == "key" || is_set(present, ORDER)));
         let on_failure = self.on_failure.filter(|chosen| *chosen != OnFailure::of(present));
         let attempts = self.attempts.map(Attempts::config_value);
 
@@ -231,6 +265,10 @@ impl NewQueue {
 
     /// The topic for the queue's jobs.
     pub fn job_topic(&self) -> NewTopic {
+        if let Some(configs) = self.exact.as_ref().and_then(|exact| exact.new_topic.clone()) {
+            return NewTopic { configs, ..self.topic(self.name.clone(), 1, &[]) };
+        }
+
         let finished_ms = self.retention_ms.unwrap_or(JobRetention::DEFAULT_MS);
         let mut configs = vec![
             ("retention.ms", finished_ms.to_string()),
@@ -260,37 +298,50 @@ impl Queues {
     /// # Errors
     /// Invalid settings and names that are taken are refused before anything is created.
     pub async fn create(&self, wanted: &NewQueue) -> Result<(Queue, bool), QueueError> {
+        let is_new = self.create_parts(wanted).await?;
+        Ok((self.describe(&wanted.name).await?, is_new))
+    }
+
+    /// [`Self::create`] without the description. Only the last change, the group's subscription, makes a queue visible.
+    ///
+    /// # Errors
+    /// As in [`Self::create`].
+    pub async fn create_parts(&self, wanted: &NewQueue) -> Result<bool, QueueError> {
         let name = wanted.name.as_str();
         let letters = dead_letter_topic(name);
-        for topic in [name, &letters] {
-            TopicName::new(topic)
-                .map_err(|why| QueueError::Invalid(format!("invalid name {topic:.300?}: {why}")))?;
-        }
+        topic_name(name)?;
+        topic_name(&letters)?;
 
+        let exact = wanted.exact.as_ref();
         NewQueue::check_expiry(wanted.expire_after_ms)?;
-        self.check_name(name).await?;
-        let present = self.client.group_configs(name).await?;
+        self.check_name(name, exact.is_some()).await?;
+        let found = self.client.group_configs(name).await?;
+        let present = if exact.is_some() { &[] } else { found.as_slice() };
         let is_of_sqs = is_created_by_sqs(&self.visible_configs(name).await?);
         if is_of_sqs {
             wanted.check_sqs_type()?;
         }
 
         let exists = self.exists(name).await? && self.share_group_reads(name, name).await?;
-        let wanted = &wanted.with_implied_order(&present, exists)?;
-        wanted.check_hold(&present)?;
+        let wanted = &wanted.with_implied_order(present, exists)?;
+        wanted.check_hold(present)?;
 
         // A queue of SQS gets a dead-letter topic only with a limit on attempts, which would otherwise drop jobs.
-        let adds_letters = !(is_of_sqs && wanted.is_unlimited(&present));
-        let mut configs = wanted.group_configs(&present, adds_letters.then_some(&letters));
-        let begins_order = wanted.ordered == Some(true) && (!exists || value(&present, ORDER) != "key");
-        if begins_order && self.can_refuse_keys(name, &present).await? {
-            configs.push((KEY_CHECK, "refuse".to_owned()));
+        let adds_letters = exact.is_none() && !(is_of_sqs && wanted.is_unlimited(present));
+        let group = wanted.group_configs(present, adds_letters.then_some(&letters));
+        let mut group: Changes = group.into_iter().map(|(name, value)| (name, Some(value))).collect();
+        let begins_order = wanted.ordered == Some(true) && (!exists || value(present, ORDER) != "key");
+        if begins_order && !is_set(present, KEY_CHECK) && self.can_refuse_keys(name).await? {
+            group.push((KEY_CHECK, Some("refuse".to_owned())));
         }
-        let changes: Vec<_> = configs.iter().map(|(name, value)| (*name, Some(value.as_str()))).collect();
-        self.check_settings(name, &changes).await?;
+        let configs = match exact {
+            Some(exact) => exact.completed(group, &found),
+            None => QueueConfigs { group, ..QueueConfigs::default() },
+        };
+        self.check_settings(name, &configs.group).await?;
 
         // A group that has a dead-letter topic keeps it.
-        let target = match value(&present, "errors.deadletterqueue.topic.name") {
+        let target = match value(present, "errors.deadletterqueue.topic.name") {
             "" => letters.as_str(),
             chosen => chosen,
         };
@@ -299,15 +350,29 @@ impl Queues {
             self.check_dead_letter_topic(name, target).await?;
         }
 
-        let is_new = !self.exists(name).await? && self.create_if_absent(wanted.job_topic()).await?;
-        if !is_new {
-            self.adopt(wanted, &present, has_dead_letters || is_of_sqs).await?;
+        let is_begun = exact.is_some_and(|exact| exact.new_topic.is_none());
+        let is_new =
+            !is_begun && !self.exists(name).await? && self.create_if_absent(wanted.job_topic()).await?;
+        match exact {
+            _ if is_new => {}
+            None => self.adopt(wanted, present, has_dead_letters || is_of_sqs).await?,
+            Some(_) if is_begun => self.check_no_repeats(name).await?,
+            Some(_) => {
+                return Err(QueueError::Conflict(format!(
+                    "topic '{name}' exists, and is not a queue: choose another name, or see `flotilla queue create`"
+                )));
+            }
         }
         if adds_letters && !has_dead_letters {
             self.create_if_absent(wanted.letter_topic()).await?;
         }
-        self.client.alter_configs(ConfigResource::Group, name, &changes).await?;
-        self.subscribe_from_start(name).await?;
+        self.write(name, &configs).await?;
+        self.subscribe(name).await?;
+        if exact.is_some() {
+            // The group is new, so a leader that knows the group also knows its configs.
+            return Ok(is_new);
+        }
+
         if wanted.ordered.is_some() || wanted.on_failure.is_some() {
             // A leader that does not know these settings yet would deliver jobs out of order, which cannot be undone.
             self.wait_for_leaders(name, |progress| wanted.is_applied(&progress)).await?;
@@ -319,15 +384,11 @@ impl Queues {
             let _ = self.jobs(name, name).await?.backlogs().await;
         }
 
-        Ok((self.describe(name).await?, is_new))
+        Ok(is_new)
     }
 
-    /// Whether the cluster has the feature level for checking keys, and the operator has not chosen otherwise.
-    async fn can_refuse_keys(&self, name: &str, present: &[ConfigEntry]) -> Result<bool, Error> {
-        if !present.iter().any(|config| config.name.as_str() == KEY_CHECK && is_default(config)) {
-            return Ok(false);
-        }
-
+    /// Whether the cluster has the feature level for checking keys.
+    async fn can_refuse_keys(&self, name: &str) -> Result<bool, Error> {
         match self.client.validate_configs(ConfigResource::Group, name, &[(KEY_CHECK, Some("refuse"))]).await
         {
             Err(error) if error.code() == Some(ResponseError::InvalidConfig) => Ok(false),
@@ -336,8 +397,12 @@ impl Queues {
     }
 
     /// Validates the configs of a queue's group. Names a refused value by the field that the user has set.
-    async fn check_settings(&self, name: &str, changes: &ConfigChanges<'_>) -> Result<(), QueueError> {
-        let refusal = match self.client.validate_configs(ConfigResource::Group, name, changes).await {
+    ///
+    /// # Errors
+    /// [`QueueError::InvalidSetting`], for example if a value exceeds the bounds of the cluster.
+    pub async fn check_settings(&self, name: &str, changes: &Changes) -> Result<(), QueueError> {
+        let changes = borrowed(changes);
+        let refusal = match self.client.validate_configs(ConfigResource::Group, name, &changes).await {
             Err(error) if error.code() == Some(ResponseError::InvalidConfig) => error,
             validated => return Ok(validated?),
         };
@@ -356,15 +421,22 @@ impl Queues {
         Err(refusal.into())
     }
 
-    /// Refuses a name that a queue's group cannot have.
+    /// Refuses a name that a queue's group cannot have. `replaces_configs` also protects a group of other topics.
     ///
     /// # Errors
-    /// [`QueueError::Conflict`] if a consumer group has the name.
-    pub async fn check_name(&self, name: &str) -> Result<(), QueueError> {
-        if self.client.describe_group(name).await?.is_some_and(|group| group.group_type != GroupType::Share) {
-            return Err(QueueError::Conflict(format!(
-                "'{name}' is the name of a consumer group: choose another name"
-            )));
+    /// [`QueueError::Conflict`]
+    pub async fn check_name(&self, name: &str, replaces_configs: bool) -> Result<(), QueueError> {
+        let taken = |why| Err(QueueError::Conflict(format!("{why}: choose another name")));
+        let Some(group) = self.client.describe_group(name).await? else { return Ok(()) };
+        if group.group_type != GroupType::Share {
+            return taken(format!("'{name}' is the name of a consumer group"));
+        }
+
+        if replaces_configs
+            && let GroupOffsets::Shared(all) = self.client.group_offsets(name, GroupType::Share).await?
+            && all.keys().any(|(topic, _)| topic != name)
+        {
+            return taken(format!("share group '{name}' reads other topics"));
         }
         Ok(())
     }
@@ -384,16 +456,8 @@ impl Queues {
         Ok(unless_denied(configs)?.unwrap_or_default())
     }
 
-    /// Returns false if another client was faster.
-    async fn create_if_absent(&self, topic: NewTopic) -> Result<bool, Error> {
-        match self.client.create_topic(topic).await {
-            Err(error) if error.code() == Some(ResponseError::TopicAlreadyExists) => Ok(false),
-            created => created.map(|_| true),
-        }
-    }
-
-    /// Fixes where the group starts, so that it misses no job that arrives before its first worker.
-    async fn subscribe_from_start(&self, name: &str) -> Result<(), Error> {
+    /// Kafka's protocol has no request that only subscribes a group, so this sets the group's offsets.
+    pub(super) async fn subscribe_from_start(&self, name: &str) -> Result<(), Error> {
         let starts = self.client.topic(name, IfAbsent::Fail).await?.offsets(OffsetSpec::Start).await?;
         if self.share_group_reads(name, name).await? {
             return Ok(());
@@ -406,5 +470,27 @@ impl Queues {
             Err(error) if error.code() == Some(ResponseError::NonEmptyGroup) => Ok(()),
             set => set,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_client::api::text;
+    use broker_core::protocol::ConfigSource;
+
+    use super::*;
+
+    #[test]
+    fn an_exact_queue_inherits_nothing_from_an_earlier_group() {
+        let set = |name, value: &str| (name, Some(value.to_owned()));
+        let earlier = [LOCK.0, ORDER, "share.delivery.paused"].map(|name| {
+            ConfigEntry::default().with_name(text(name)).with_config_source(ConfigSource::DynamicGroup as i8)
+        });
+        let mut exact = ExactQueue::default();
+        exact.configs.group = vec![set(LOCK.0, "1000"), set(BACKOFF.0, "0")];
+
+        let group = exact.completed(vec![set(BACKOFF.0, "5000"), set(ORDER, "key")], &earlier).group;
+        let paused = ("share.delivery.paused", None);
+        assert_eq!(group, [set(LOCK.0, "1000"), set(BACKOFF.0, "0"), set(ORDER, "key"), paused]);
     }
 }

@@ -1,6 +1,7 @@
 //! A queue as a whole.
 //!
 //! - `create`, `delete`: each step can be repeated, so a second attempt completes an interrupted one.
+//! - `alter`: changes the configs of its parts.
 //! - `describe`: its settings. `summary` lists queues. `counts`: the numbers of jobs. `attempts`: their limit.
 //! - `adopt`: checks a topic that exists before its queue. `repeats` counts the jobs that would run again.
 //! - `pause`: stops and resumes deliveries. `retention`: changes how long both topics keep their records.
@@ -8,6 +9,7 @@
 //! - `dead_letters`: checks that a topic can take the dead letters of a group.
 
 mod adopt;
+pub(crate) mod alter;
 pub(crate) mod attempts;
 pub(crate) mod counts;
 pub(crate) mod create;

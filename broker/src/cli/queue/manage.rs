@@ -42,7 +42,7 @@ pub(super) fn create(args: CreateQueueArgs, out: &mut impl Write) -> Result<(), 
         ordered: args.ordered,
         on_failure: args.on_failure,
         repeat_finished: args.repeat_finished,
-        keeps_topic_configs: false,
+        ..NewQueue::default()
     };
 
     let adds_order = args.ordered == Some(true)

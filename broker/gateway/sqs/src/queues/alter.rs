@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker_core::service::{ConfigTarget, Intent, TopicError};
-use broker_gateway_admin::{Admin, CHANGE_WITHIN};
+use broker_core::service::TopicError;
+use broker_gateway_admin::{Admin, CHANGE_WITHIN, queue_refusal};
+use broker_queues::{Changes, QueueConfigs, QueueError, Queues};
 use manager_metadata::TopicName;
 use manager_metadata::access::{Operation, Resource};
-use manager_metadata::configs::ConfigChange;
 use serde::Deserialize;
 
 use super::attributes::{self, FIFO, MAX_SIZE, Wanted};
-use super::configs::{self, Changes};
+use super::configs;
+use super::queue::Settings;
 use super::redrive_policy::RedrivePolicy;
 use crate::call::Call;
 use crate::error::{Code, SqsError};
@@ -31,8 +32,7 @@ pub(crate) async fn set_queue_attributes(
     call.check(Operation::AlterConfigs, Resource::Topic(name))?;
     let attributes = request.attributes.filter(|attributes| !attributes.is_empty());
     let mut wanted = Wanted::parse(&attributes.ok_or_else(|| SqsError::missing("Attribute.Name"))?)?;
-    let of_group = configs::group_changes(&wanted);
-    if !of_group.is_empty() {
+    if !configs::group_changes(&wanted).is_empty() {
         call.check(Operation::AlterConfigs, Resource::Group(name))?;
     }
 
@@ -45,38 +45,63 @@ pub(crate) async fn set_queue_attributes(
         (is_fifo, _) => wanted.fit_to_type(is_fifo)?,
     }
 
-    // Everything that can be refused is checked before the first change.
+    let present = settings.group.dead_letter_topic.as_ref().map(TopicName::as_str);
+    if let Some(Some(policy)) = &wanted.redrive
+        && present != Some(&policy.target)
+    {
+        call.check(Operation::Write, Resource::Topic(&policy.target))?;
+        call.check_target(name, settings.is_fifo(), policy).await?;
+    }
+    alter(call, name, &settings, &wanted).await
+}
+
+/// Gives the queue with these settings the wanted attributes.
+pub(super) async fn alter(
+    call: &Call,
+    name: &str,
+    settings: &Settings,
+    wanted: &Wanted,
+) -> Result<(), SqsError> {
     let present = settings.group.dead_letter_topic.as_ref().map(TopicName::as_str);
     let target = match &wanted.redrive {
-        Some(Some(policy)) if present != Some(&policy.target) => {
-            call.check(Operation::Write, Resource::Topic(&policy.target))?;
-            call.check_target(name, settings.is_fifo(), policy).await?;
-            Some(policy.target.as_str())
-        }
+        Some(Some(policy)) if present != Some(&policy.target) => Some(policy.target.as_str()),
         Some(None) => None,
         _ => present.filter(|_| wanted.number(MAX_SIZE).is_some()),
     };
     let message_bytes = wanted.number(MAX_SIZE).unwrap_or(settings.max_message_bytes() as u64);
-    let of_target = target.map(|target| call.plan_target(target, message_bytes)).transpose()?;
-    call.validate_group(name, &of_group).await?;
+    let mut changes = QueueConfigs {
+        letters: target.map(|target| call.plan_target(target, message_bytes)).transpose()?,
+        topic: configs::topic_changes(wanted, &settings.topic),
+        group: configs::group_changes(wanted),
+    };
+    changes.topic.push(configs::modified());
 
-    if let Some((target, changes)) = target.zip(of_target) {
-        call.alter_topic(target, configs::config_changes(&changes)).await?;
-    }
-    // The topic comes before the group: see `create`.
-    let mut of_topic = configs::topic_changes(&wanted, &settings.topic);
-    of_topic.push(configs::modified());
-    call.alter_topic(name, configs::config_changes(&of_topic)).await?;
+    let values = changes.group.iter().filter_map(|(config, value)| Some((*config, value.as_deref()?)));
+    call.gateway.check_dead_letter_configs(&call.principal, name, values)?;
+    call.queues().alter(name, &changes).await.map_err(refusal)
+}
 
-    if !of_group.is_empty() {
-        call.admin().alter_group_configs(&call.principal, name, &of_group).await?;
+/// The error for a failed creation or alteration.
+pub(super) fn refusal(error: QueueError) -> SqsError {
+    match error {
+        QueueError::Conflict(why) => SqsError::new(Code::QueueNameExists, why),
+        QueueError::InvalidSetting { .. } | QueueError::Refused(TopicError::Setting(_)) => SqsError::new(
+            Code::InvalidAttributeValue,
+            format!("the cluster refuses the queue's configs: {error}"),
+        ),
+        error => queue_refusal(error).into(),
     }
-    Ok(())
 }
 
 impl Call {
     pub(super) fn admin(&self) -> Admin {
         Admin(Arc::clone(&self.gateway))
+    }
+
+    /// The queues, for changes in the client's name.
+    pub(super) fn queues(&self) -> Queues {
+        let queues = self.gateway.queues.with_client(&self.gateway.client.with_timeout(CHANGE_WITHIN));
+        queues.on_behalf_of(self.principal.author(), self.gateway.backend.clone())
     }
 
     /// Refuses a policy whose target cannot be the dead-letter queue of the queue `source`.
@@ -103,7 +128,7 @@ impl Call {
     ///
     /// # Errors
     /// If the client may not make them.
-    pub(super) fn plan_target(&self, topic: &str, message_bytes: u64) -> Result<Changes, SqsError> {
+    pub(super) fn plan_target(&self, topic: &str, message_bytes: u64) -> Result<(String, Changes), SqsError> {
         let present = self.gateway.backend.topic_configs(topic);
         let changes =
             present.map(|it| configs::dead_letter_changes(&it.set, message_bytes)).unwrap_or_default();
@@ -114,45 +139,6 @@ impl Call {
                 self.gateway.check(&self.principal, Operation::AlterConfigs, Resource::Topic(topic));
             checked.map_err(|error| SqsError::from(error).followed_by(" of the dead-letter queue"))?;
         }
-        Ok(changes)
-    }
-
-    /// Refuses group configs that the client may not set, or that exceed the bounds of the cluster.
-    pub(super) async fn validate_group(&self, name: &str, changes: &Changes) -> Result<(), SqsError> {
-        if changes.is_empty() {
-            return Ok(());
-        }
-        let values = changes.iter().filter_map(|(config, value)| Some((*config, value.as_deref()?)));
-        self.gateway.check_dead_letter_configs(&self.principal, name, values)?;
-
-        let target = ConfigTarget::Group(name.to_owned());
-        self.alter(target, configs::config_changes(changes), Intent::Validate).await
-    }
-
-    pub(super) async fn alter_topic(&self, name: &str, changes: Vec<ConfigChange>) -> Result<(), SqsError> {
-        if changes.is_empty() {
-            return Ok(());
-        }
-        let name = TopicName::new(name).map_err(SqsError::invalid)?;
-        self.alter(ConfigTarget::Topic(name), changes, Intent::Do).await
-    }
-
-    async fn alter(
-        &self,
-        target: ConfigTarget,
-        changes: Vec<ConfigChange>,
-        intent: Intent,
-    ) -> Result<(), SqsError> {
-        let author = self.principal.author();
-        let altered =
-            self.gateway.backend.alter_configs(target, changes, author, intent, CHANGE_WITHIN).await;
-
-        altered.map_err(|error| match error {
-            TopicError::Setting(why) => SqsError::new(
-                Code::InvalidAttributeValue,
-                format!("the cluster refuses the queue's configs: {why}"),
-            ),
-            error => error.into(),
-        })
+        Ok((topic.to_owned(), changes))
     }
 }

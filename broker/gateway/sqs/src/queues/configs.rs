@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use broker_queues::NewQueue;
+use broker_queues::{Changes, NewQueue};
 use manager_metadata::configs::{
     ClusterConfigs, ConfigChange, JobRetention, NO_LIMIT, group_table, sqs, table,
 };
@@ -20,9 +20,6 @@ const MAX_LOCKS: &str = "50000";
 const DEDUPLICATION_WINDOW_MS: &str = "300000";
 /// The highest value of its config, which keeps the whole window at up to 3,333 sends per second.
 const MAX_DEDUPLICATION_IDS: &str = "1000000";
-
-/// Configs to set, and with `None` to delete.
-pub(super) type Changes = Vec<(&'static str, Option<String>)>;
 
 /// The changes that give a topic with the configs `present` these attributes.
 pub(super) fn topic_changes(wanted: &Wanted, present: &TopicSettings) -> Changes {
@@ -82,47 +79,32 @@ pub(super) fn new_topic(wanted: &Wanted, cluster: &ClusterConfigs) -> Result<Top
     }
 
     let of_any_queue = of_any_queue.iter().map(|(name, value)| ConfigChange::set(name, value));
-    TopicSettings::default().altered(&of_any_queue.chain(config_changes(&own)).collect::<Vec<_>>())
+    TopicSettings::default()
+        .altered(&of_any_queue.chain(own.iter().map(ConfigChange::from)).collect::<Vec<_>>())
 }
 
-/// The changes that make a group with the configs `present` that of a new queue. Configs outlive their group, so all
-/// others are deleted. Each config whose default the cluster can change is set.
+/// How the group of a new queue differs from that of `flotilla queue create`. Each config whose default the cluster can
+/// change is set.
 pub(super) fn new_group(
     topic: &TopicSettings,
-    is_fifo: bool,
     policy: Option<&RedrivePolicy>,
-    present: &GroupSettings,
     cluster: &ClusterConfigs,
 ) -> Changes {
-    let mut changes = vec![
+    let own = vec![
         lock(topic.number(&sqs::VISIBILITY_TIMEOUT_SECONDS).unsigned_abs()),
         set(group_table::SHARE_MAX_RECORD_LOCKS.name, most_locks(cluster)),
-        set(group_table::SHARE_AUTO_OFFSET_RESET.name, "earliest"),
-        set(group_table::SHARE_ISOLATION_LEVEL.name, "read_committed"),
         set(group_table::SHARE_RENEW_ENABLE.name, true),
         // With these three, a later `flotilla queue create` does not add its own defaults either.
         set(group_table::SHARE_RETRY_BACKOFF_MS.name, 0),
         set(group_table::SHARE_RETRY_JITTER_PERCENT.name, 0),
         set(group_table::SHARE_FETCH_MAX_RECORDS.name, 0),
     ];
-    changes.extend(is_fifo.then(|| set(group_table::SHARE_DELIVERY_ORDER.name, "key")));
-    changes.extend(redrive(policy));
-
-    for (name, _) in present.values() {
-        if !changes.iter().any(|(changed, _)| *changed == name) {
-            changes.push((name, None));
-        }
-    }
-    changes
+    [own, redrive(policy)].concat()
 }
 
 /// Records that a queue's attributes have changed.
 pub(super) fn modified() -> (&'static str, Option<String>) {
     set(sqs::MODIFIED.name, now())
-}
-
-pub(super) fn config_changes(changes: &Changes) -> Vec<ConfigChange> {
-    changes.iter().map(broker_gateway_admin::config_change).collect()
 }
 
 fn expiry(present: JobRetention, seconds: u64) -> Changes {

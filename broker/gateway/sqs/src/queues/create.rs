@@ -1,24 +1,22 @@
 //! CreateQueue.
 //!
-//! A queue is created in three steps: the topic, the group's configs, and the group. Only the last step makes the queue
-//! visible. The topic stores all attributes, and only one request can create it. So concurrent requests, and the
-//! repetition of an interrupted request, all complete the same queue.
+//! The queue's topic stores all attributes, and only one request can create the topic. So concurrent requests, and the
+//! repetition of an interrupted request, all derive the same group from the topic.
 
 use std::collections::BTreeMap;
 
-use broker_core::service::{Intent, NewTopic, TopicError};
 use broker_gateway::failed::retry_idempotent;
-use broker_gateway_admin::{CHANGE_WITHIN, queue_refusal};
-use broker_queues::{FIFO_SUFFIX, QueueError};
+use broker_queues::{ExactQueue, FIFO_SUFFIX, NewQueue, QueueConfigs, QueueError};
 use manager_metadata::access::{Operation, Resource};
-use manager_metadata::configs::group_table::SHARE_KEY_CHECK;
 use manager_metadata::configs::{ConfigChange, sqs};
-use manager_metadata::{FeatureLevel, TopicName, TopicSettings};
+use manager_metadata::{TopicName, TopicSettings};
 use serde::Deserialize;
 
+use super::alter::refusal;
 use super::attributes::Wanted;
-use super::configs::{self, Changes};
+use super::configs;
 use super::list::QueueUrlResult;
+use super::queue::Queue;
 use super::redrive_policy::RedrivePolicy;
 use super::tags::Tags;
 use crate::call::Call;
@@ -59,16 +57,21 @@ pub(crate) async fn create_queue(
     let queue = match call.known_queue(name.as_str()) {
         Some(queue) => queue,
         None => {
-            create(call, &name, &wanted, &tags).await?;
-            call.queue(name.as_str()).await?
+            if let Some(Some(policy)) = &wanted.redrive {
+                call.check_target(name.as_str(), is_fifo, policy).await?;
+            }
+            create(call, name.as_str(), &wanted, &tags).await?
         }
     };
 
     match wanted.difference(&queue.settings) {
         None => Ok(QueueUrlResult::of(call, &queue)),
-        Some(attribute) => Err(name_taken(format!(
-            "A queue already exists with the same name and a different value for attribute {attribute}"
-        ))),
+        Some(attribute) => Err(SqsError::new(
+            Code::QueueNameExists,
+            format!(
+                "A queue already exists with the same name and a different value for attribute {attribute}"
+            ),
+        )),
     }
 }
 
@@ -89,138 +92,71 @@ pub(super) fn parse_name(name: &str, is_fifo: bool) -> Result<TopicName, SqsErro
     }))
 }
 
-/// Creates the topic unless it exists, and completes its queue.
-async fn create(call: &Call, name: &TopicName, wanted: &Wanted, tags: &Tags) -> Result<(), SqsError> {
+/// Creates a queue, or completes the queue that another request has begun.
+pub(super) async fn create(call: &Call, name: &str, wanted: &Wanted, tags: &Tags) -> Result<Queue, SqsError> {
     let backend = &call.gateway.backend;
-    let settings = configs::new_topic(wanted, &backend.cluster_configs());
     let tags: Vec<_> =
         tags.config_value().iter().map(|text| ConfigChange::set(sqs::TAGS.name, text)).collect();
-    let settings = settings.and_then(|settings| settings.altered(&tags)).map_err(SqsError::invalid)?;
+    let new = configs::new_topic(wanted, &backend.cluster_configs());
+    let new = new.and_then(|settings| settings.altered(&tags)).map_err(SqsError::invalid)?;
+    let stored = || backend.topic_configs(name).map(|it| it.set).filter(|it| it.own(&sqs::CREATED).is_some());
 
-    // Everything that can be refused is checked before the first change.
-    check_group_is_free(call, name.as_str()).await?;
-    let policy = wanted.redrive.clone().flatten();
-    let message_bytes = settings.number(&sqs::MAX_MESSAGE_BYTES).unsigned_abs();
-    let mut target = None;
-    if let Some(policy) = &policy {
-        call.check_target(name.as_str(), is_fifo(name), policy).await?;
-        target = Some((&policy.target, call.plan_target(&policy.target, message_bytes)?));
-    }
-    call.validate_group(name.as_str(), &group_changes(call, name, &settings, policy.as_ref())).await?;
+    // A concurrent request may create the topic first, and its client may call SetQueueAttributes before this request
+    // has written the group's configs. Both change the topic, so another round restores what they have set.
+    let mut begun = stored();
+    let outcome = loop {
+        let topic = begun.as_ref().unwrap_or(&new);
+        let outcome = call.queues().create_parts(&new_queue(call, name, topic, begun.is_none())?).await;
+        call.catch_up().await?;
 
-    let topic = NewTopic { name: name.clone(), partitions: Some(1), replicas: None, settings };
-    match backend.create_topic(topic, Intent::Do, CHANGE_WITHIN).await {
-        Ok(_) => {}
-        Err(TopicError::Exists { .. }) if is_complete(call, name.as_str()).await? => return Ok(()),
-        Err(TopicError::Exists { .. }) => {}
-        Err(error) => return Err(error.into()),
-    }
-
-    if let Some((topic, changes)) = target {
-        call.alter_topic(topic, configs::config_changes(&changes)).await?;
-    }
-    complete(call, name).await
-}
-
-/// Refuses a name whose group belongs to others, who would lose their configs.
-async fn check_group_is_free(call: &Call, name: &str) -> Result<(), SqsError> {
-    let backend = &call.gateway.backend;
-    let topics =
-        backend.share_group(name).map(|group| group.topics().collect::<Vec<_>>()).unwrap_or_default();
-    if topics.into_iter().filter_map(|id| backend.topic_name(id)).any(|topic| *topic != *name) {
-        return Err(name_taken(format!("share group '{name}' reads other topics: choose another name")));
-    }
-
-    call.gateway.queues.check_name(name).await.map_err(|error| match error {
-        QueueError::Conflict(why) => name_taken(why),
-        error => queue_refusal(error).into(),
-    })
-}
-
-/// Whether a topic that exists is a queue already.
-///
-/// # Errors
-/// If the topic is not one that CreateQueue has left unfinished either.
-async fn is_complete(call: &Call, name: &str) -> Result<bool, SqsError> {
-    if call.find_queue(name).await?.is_some() {
-        return Ok(true);
-    }
-
-    let is_ours = topic_settings(call, name)?.own(&sqs::CREATED).is_some();
-    let checked = if is_ours { call.gateway.queues.check_no_repeats(name).await } else { Ok(()) };
-    // A concurrent request may have finished meanwhile, and its client may have sent a message.
-    if call.find_queue(name).await?.is_some() {
-        return Ok(true);
-    }
-
-    match checked {
-        Ok(()) if is_ours => Ok(false),
-        Ok(()) => Err(name_taken(format!(
-            "topic '{name}' exists, and is not a queue: choose another name, or see `flotilla queue create`"
-        ))),
-        Err(error @ QueueError::WouldRepeat(_)) => Err(name_taken(format!(
-            "{error}. Either call DeleteQueue first, or run `flotilla queue create {name} --repeat-finished`"
-        ))),
-        Err(error) => Err(queue_refusal(error).into()),
-    }
-}
-
-/// Configures the group as the topic says, and subscribes it.
-async fn complete(call: &Call, name: &TopicName) -> Result<(), SqsError> {
-    let gateway = &call.gateway;
-    let mut configured = None;
-    // If a concurrent request is faster, its client may call SetQueueAttributes before this request has written the
-    // group's configs. That action changes the topic first, so another round restores what it has set.
-    loop {
-        let settings = topic_settings(call, name.as_str())?;
-        if configured.as_ref() == Some(&settings) {
-            break;
+        match stored() {
+            Some(now) if !now.values().eq(topic.values()) || begun.is_none() && outcome.is_err() => {
+                begun = Some(now);
+            }
+            _ => break outcome,
         }
+    };
 
-        // Nothing kept the dead-letter queue from being deleted while this queue was unfinished.
-        let policy =
-            RedrivePolicy::stored(&settings).filter(|it| gateway.backend.topic_id(&it.target).is_some());
-        let changes = group_changes(call, name, &settings, policy.as_ref());
-        call.admin().alter_group_configs(&call.principal, name.as_str(), &changes).await?;
-        configured = Some(settings);
+    match (call.known_queue(name), outcome) {
+        // After a conflict, a concurrent request has finished the queue, and its client may have sent a message.
+        (Some(queue), Ok(_) | Err(QueueError::Conflict(_) | QueueError::WouldRepeat(_))) => {
+            // The queue's leader must know the group before the first receive.
+            retry_idempotent(|| call.gateway.subscribe(&queue.topic, name, true)).await?;
+            Ok(queue)
+        }
+        (None, Ok(_) | Err(QueueError::Absent(_))) => {
+            let why = format!("queue '{name}' was deleted during its creation: try again");
+            Err(SqsError::new(Code::QueueDeletedRecently, why))
+        }
+        (_, Err(error @ QueueError::WouldRepeat(_))) => {
+            let remedy = format!(
+                "Either call DeleteQueue first, or run `flotilla queue create {name} --repeat-finished`"
+            );
+            Err(SqsError::new(Code::QueueNameExists, format!("{error}. {remedy}")))
+        }
+        (_, Err(error)) => Err(refusal(error)),
     }
-
-    let topic = gateway.backend.topic(name.as_str()).ok_or_else(|| deleted(name.as_str()))?;
-    Ok(retry_idempotent(|| gateway.subscribe(&topic, name.as_str(), true)).await?)
 }
 
-fn group_changes(
-    call: &Call,
-    name: &TopicName,
-    topic: &TopicSettings,
-    policy: Option<&RedrivePolicy>,
-) -> Changes {
+/// The queue whose attributes `topic` stores.
+fn new_queue(call: &Call, name: &str, topic: &TopicSettings, is_new: bool) -> Result<NewQueue, SqsError> {
     let backend = &call.gateway.backend;
-    let present = backend.group_settings(name.as_str());
-    let mut changes = configs::new_group(topic, is_fifo(name), policy, &present, &backend.cluster_configs());
+    // Nothing kept the dead-letter queue from being deleted while this queue was unfinished.
+    let policy = RedrivePolicy::stored(topic).filter(|policy| backend.topic_id(&policy.target).is_some());
+    let target = policy.as_ref().map(|policy| policy.target.as_str());
+    call.admin().check_queue_creator(&call.principal, name, target)?;
 
-    if is_fifo(name) && backend.feature_level() >= FeatureLevel::SAFE_QUEUES {
-        changes.retain(|(config, _)| *config != SHARE_KEY_CHECK.name);
-        changes.push((SHARE_KEY_CHECK.name, Some("refuse".to_owned())));
-    }
-    changes
-}
-
-fn topic_settings(call: &Call, name: &str) -> Result<TopicSettings, SqsError> {
-    call.gateway.backend.topic_configs(name).map(|configs| configs.set).ok_or_else(|| deleted(name))
-}
-
-fn is_fifo(name: &TopicName) -> bool {
-    name.as_str().ends_with(FIFO_SUFFIX)
-}
-
-fn name_taken(why: String) -> SqsError {
-    SqsError::new(Code::QueueNameExists, why)
-}
-
-fn deleted(name: &str) -> SqsError {
-    SqsError::new(
-        Code::QueueDeletedRecently,
-        format!("queue '{name}' was deleted during its creation: try again"),
-    )
+    let message_bytes = topic.number(&sqs::MAX_MESSAGE_BYTES).unsigned_abs();
+    let configs = QueueConfigs {
+        letters: target.map(|target| call.plan_target(target, message_bytes)).transpose()?,
+        group: configs::new_group(topic, policy.as_ref(), &backend.cluster_configs()),
+        ..QueueConfigs::default()
+    };
+    let values = topic.values().map(|(name, value)| (name.to_owned(), value.to_owned()));
+    Ok(NewQueue {
+        name: name.to_owned(),
+        ordered: Some(name.ends_with(FIFO_SUFFIX)),
+        exact: Some(ExactQueue { new_topic: is_new.then(|| values.collect()), configs }),
+        ..NewQueue::default()
+    })
 }

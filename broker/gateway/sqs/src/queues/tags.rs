@@ -5,9 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use manager_metadata::TopicSettings;
+use broker_core::service::{ConfigTarget, Intent};
+use broker_gateway_admin::CHANGE_WITHIN;
 use manager_metadata::access::{Operation, Resource};
 use manager_metadata::configs::{ConfigChange, ConfigOperation, MAX_CONFIG_VALUE_BYTES, sqs};
+use manager_metadata::{TopicName, TopicSettings};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +36,7 @@ pub(crate) async fn tag_queue(call: &Call, request: TagQueueRequest) -> Result<(
     let present = Tags::of(&call.current_queue(name).await?.settings.topic);
 
     let added = request.tags.filter(|tags| !tags.is_empty()).ok_or_else(|| SqsError::missing("Tags"))?;
-    call.alter_topic(name, present.changes_to(&present.adding(name, &added)?)).await
+    store(call, name, present.changes_to(&present.adding(name, &added)?)).await
 }
 
 #[derive(Deserialize)]
@@ -51,7 +53,13 @@ pub(crate) async fn untag_queue(call: &Call, request: UntagQueueRequest) -> Resu
 
     let keys = request.tag_keys.filter(|keys| !keys.is_empty()).ok_or_else(invalid_key)?;
     keys.iter().try_for_each(|key| check_key(key))?;
-    call.alter_topic(name, present.changes_to(&present.without(|key| keys.iter().any(|it| it == key)))).await
+    store(call, name, present.changes_to(&present.without(|key| keys.iter().any(|it| it == key)))).await
+}
+
+async fn store(call: &Call, name: &str, changes: Vec<ConfigChange>) -> Result<(), SqsError> {
+    let topic = ConfigTarget::Topic(TopicName::new(name).map_err(SqsError::invalid)?);
+    let author = call.principal.author();
+    Ok(call.gateway.backend.alter_configs(topic, changes, author, Intent::Do, CHANGE_WITHIN).await?)
 }
 
 #[derive(Serialize)]

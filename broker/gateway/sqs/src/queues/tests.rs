@@ -9,7 +9,7 @@ use manager_metadata::groups::{GroupConfigs, GroupSettings};
 use proptest::prelude::*;
 
 use super::attributes::{self, Wanted};
-use super::configs::{self, config_changes};
+use super::configs;
 use super::create::parse_name;
 use super::list::Page;
 use super::queue::Settings;
@@ -33,21 +33,23 @@ fn changes(pairs: &[(&str, &str)]) -> Vec<ConfigChange> {
     pairs.iter().map(|(name, value)| ConfigChange::set(name, value)).collect()
 }
 
-/// A new queue whose group had the configs `before`.
-fn created_in(cluster: &ClusterConfigs, before: &GroupSettings, pairs: &[(&str, &str)]) -> Settings {
+fn config_changes(changes: &[(&str, Option<String>)]) -> Vec<ConfigChange> {
+    changes.iter().map(ConfigChange::from).collect()
+}
+
+fn created_in(cluster: &ClusterConfigs, pairs: &[(&str, &str)]) -> Settings {
     let wanted = wanted(pairs).unwrap();
     let topic = configs::new_topic(&wanted, cluster).unwrap().inheriting(cluster);
-    let policy = RedrivePolicy::stored(&topic);
-    let changes =
-        configs::new_group(&topic, wanted.is_fifo() == Some(true), policy.as_ref(), before, cluster);
+    let mut changes = configs::new_group(&topic, RedrivePolicy::stored(&topic).as_ref(), cluster);
+    changes.push(("share.delivery.order", (wanted.is_fifo() == Some(true)).then(|| "key".to_owned())));
 
-    let group = before.altered(&config_changes(&changes)).unwrap();
+    let group = GroupSettings::default().altered(&config_changes(&changes)).unwrap();
     group.check_bounds(&config_changes(&changes), cluster).unwrap();
     Settings { topic, group: group.configs(cluster) }
 }
 
 fn created(pairs: &[(&str, &str)]) -> Settings {
-    created_in(&ClusterConfigs::default(), &GroupSettings::default(), pairs)
+    created_in(&ClusterConfigs::default(), pairs)
 }
 
 #[test]
@@ -147,13 +149,7 @@ fn an_invalid_attribute_or_a_promise_of_protection_is_refused() {
 }
 
 #[test]
-fn a_new_queue_inherits_nothing_from_an_earlier_group_or_from_the_cluster() {
-    let earlier = changes(&[
-        ("errors.deadletterqueue.topic.name", "dead"),
-        ("share.delivery.count.limit", "2"),
-        ("share.delivery.order", "key"),
-        ("share.delivery.paused", "true"),
-    ]);
+fn a_new_queue_inherits_nothing_from_the_cluster() {
     let defaults = changes(&[
         ("group.share.delivery.count.limit", "3"),
         ("group.share.renew.acknowledge.enable", "false"),
@@ -162,7 +158,7 @@ fn a_new_queue_inherits_nothing_from_an_earlier_group_or_from_the_cluster() {
         ("message.max.bytes", "1000"),
     ]);
     let cluster = ClusterConfigs::default().altered(None, &defaults).unwrap();
-    let settings = created_in(&cluster, &GroupSettings::default().altered(&earlier).unwrap(), &[]);
+    let settings = created_in(&cluster, &[]);
 
     assert_eq!(settings.group, created(&[]).group);
     assert_eq!(settings.group.delivery_count_limit, GroupConfigs::UNLIMITED);
@@ -176,7 +172,7 @@ fn a_new_queue_inherits_nothing_from_an_earlier_group_or_from_the_cluster() {
 fn a_new_queue_gets_as_many_locks_as_the_cluster_allows() {
     let bound = changes(&[("group.share.max.partition.max.record.locks", "4000")]);
     let cluster = ClusterConfigs::default().altered(None, &bound).unwrap();
-    assert_eq!(created_in(&cluster, &GroupSettings::default(), &[]).group.max_record_locks, 4000);
+    assert_eq!(created_in(&cluster, &[]).group.max_record_locks, 4000);
 }
 
 #[test]

@@ -41,6 +41,13 @@ pub enum ConfigOperation {
     Subtract(String),
 }
 
+/// Sets a config to the value, or with `None` deletes it.
+impl From<&(&str, Option<String>)> for ConfigChange {
+    fn from((name, value): &(&str, Option<String>)) -> Self {
+        value.as_deref().map_or_else(|| Self::delete(name), |value| Self::set(name, value))
+    }
+}
+
 impl ConfigChange {
     /// Sets a value.
     pub fn set(name: &str, value: &str) -> Self {
