@@ -39,6 +39,7 @@ mod replace;
 mod reports;
 mod scarce_cpu;
 mod sleep;
+mod slow_disks;
 mod slow_links;
 mod slow_machines;
 mod snapshots;

@@ -55,7 +55,9 @@ pub(crate) struct Contest {
     pub(crate) has_yielded: bool,
     /// A voter has refused this candidate.
     pub(crate) is_refused: bool,
-    /// How much longer than usual this attempt waits, because its messages are queued behind other frames.
+    /// This follower has voted for a candidate, and waits for the result.
+    pub(crate) has_voted: bool,
+    /// How much longer than usual this attempt waits, because its messages wait for other frames or for slow disks.
     pub(crate) extension_millis: u16,
 }
 

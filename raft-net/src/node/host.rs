@@ -46,6 +46,8 @@ pub(crate) struct Host {
     pub(crate) delays: Delays,
     /// Whether the link to any peer extends timers.
     pub(crate) is_congested: bool,
+    /// The usual time of a flush if this node's disk is slow, and otherwise zero.
+    pub(crate) slow_flush: Duration,
     /// Nodes whose disks had no room for records when they last said so, connected or not.
     pub(crate) full: BTreeSet<NodeId>,
     pub(crate) rooms: Rooms,
@@ -101,6 +103,7 @@ impl Host {
             neighbours: Neighbours::default(),
             delays: Delays::new(election_timeout),
             is_congested: false,
+            slow_flush: Duration::ZERO,
             full: BTreeSet::new(),
             rooms: Rooms::default(),
             pace: Pace::default(),
@@ -255,6 +258,8 @@ pub(crate) struct Peer {
     pub(crate) missing_pings: u32,
     /// Whether too many of them are missing.
     pub(crate) is_silent: bool,
+    /// The [`Host::slow_flush`] that the peer has last reported on this connection.
+    pub(crate) slow_flush: Duration,
     /// Room in the outgoing queue, in frames and bytes: what the driver last reported, less what was sent since. `None`
     /// means unlimited: the driver has reported nothing yet.
     room: Option<(usize, usize)>,
@@ -290,6 +295,7 @@ impl Peer {
             congestion: Congestion::new(now, election_timeout),
             missing_pings: 0,
             is_silent: false,
+            slow_flush: Duration::ZERO,
             room: None,
             capacity: 0,
             is_crowded: false,

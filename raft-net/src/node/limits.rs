@@ -9,7 +9,7 @@ pub(crate) const SILENCE: Duration = Duration::from_secs(1);
 /// The upper limit to which [`SILENCE`] grows for a node that has been slow for a while.
 pub(super) const MAX_SILENCE: Duration = Duration::from_secs(5);
 /// If a flush makes no progress for longer than this, the node stops sending pings and appends. Its groups then
-/// elect other leaders.
+/// elect other leaders. The node waits longer if its disk and that of a peer are both slow.
 pub(crate) const DISK_STALL: Duration = Duration::from_millis(500);
 /// A flush that takes longer than this is reported to the operator.
 pub(super) const DISK_HANG: Duration = Duration::from_secs(2);

@@ -40,4 +40,6 @@ pub enum Mutant {
     QueriesWithoutReadIndex,
     /// A leader answers a remote query before it has applied the entry that the query must see.
     QueriesBeforeApplying,
+    /// A node does not measure its flushes, so it treats a slow disk like a fast one.
+    IgnoresSlowDisks,
 }

@@ -157,6 +157,7 @@ impl Node {
             (Note::Query { request, command }, _) => self.on_query(now, from, id, request, command),
             (Note::NoAnswer { request, why }, _) => self.on_no_answer(from, id, request, why),
             (Note::AnswerAgain { request }, _) => self.on_answer_again(from, id, request),
+            (Note::SlowFlush { millis }, _) => self.host.heard_slow_flush(from, millis),
             (Note::TooLarge { request, limit }, _) => self.on_too_large(from, id, request, limit),
         }
     }
@@ -205,6 +206,7 @@ impl Node {
 
         let knew_leader = group.core.soft_state().leader == Some(from.node);
         let is_reply = matches!(message, Message::AppendReply(_) | Message::SleepReply(_));
+        let is_vote_request = matches!(message, Message::Vote(_));
         let told = Told::by(&message);
         // A deposed leader still sends other messages, for example to refuse a read.
         let is_contact = is_reply || told.is_some() || matches!(message, Message::Sleep(_));
@@ -247,6 +249,7 @@ impl Node {
         }
 
         group.drain(&mut self.host, now, entries);
+        group.contest.has_voted |= is_vote_request && group.core.hard_state().vote == Some(from);
         if let Some(told) = told.filter(|_| group.core.soft_state().leader == Some(from.node)) {
             group.heard_from_leader(told);
         }

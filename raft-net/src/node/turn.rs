@@ -154,7 +154,7 @@ impl Node {
     /// at once and begins after the last group. A leader sends entries before its own disk has them.
     fn serve_groups(&mut self, now: Time) {
         let limits = &self.options.limits;
-        let is_stalled = self.disk.is_stalled(now);
+        let is_silenced = self.is_silenced_by_disk(now);
         let room = self.room_for_states();
         let can_repair = self.disk_room() != DiskRoom::Full;
         let mut budget = limits::PUMP_BYTES;
@@ -178,7 +178,7 @@ impl Node {
             group.begin_check(&mut self.host);
             group.update_standing(&mut self.host, now, false);
 
-            if !is_stalled {
+            if !is_silenced {
                 moved += group.replicate(&mut self.host, now, &self.wal);
             }
             budget = budget.saturating_sub(moved);

@@ -18,7 +18,7 @@ pub struct Lanes {
     /// Each writes and syncs the segments of one group, or a round of the journal that does not count on them. There are none,
     /// or at least two.
     pub lanes: Vec<Vec<DiskRequest>>,
-    /// Syncs directories, and writes a round of the journal that counts on all lanes.
+    /// Syncs directories, in any order or at once, and then writes a round of the journal that counts on all lanes.
     pub after: Vec<DiskRequest>,
 }
 

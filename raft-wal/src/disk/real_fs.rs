@@ -165,8 +165,12 @@ impl RealFs {
             (is_all, held.collect::<Vec<_>>())
         };
         if !is_all {
-            side_by_side::try_for_each(files.iter().collect(), |path| or_absent(self.sync_data(path)))?;
-            side_by_side::try_for_each(dirs.iter().collect(), |path| or_absent(self.sync_dir(path)))?;
+            let syncs: Vec<_> =
+                files.iter().map(|it| (it, false)).chain(dirs.iter().map(|it| (it, true))).collect();
+            let threads = side_by_side::threads_for_urgent(syncs.len());
+            side_by_side::try_for_each(syncs, threads, |(path, is_dir)| {
+                or_absent(if is_dir { self.sync_dir(path) } else { self.sync_data(path) })
+            })?;
         }
         held.iter().try_for_each(|dir| retried(|| platform::syncfs(dir)))
     }
@@ -348,7 +352,7 @@ impl Fs for RealFs {
     }
 
     fn execute_lanes<'a>(&self, lanes: Vec<&'a [DiskRequest]>) -> Result<(), (&'a DiskRequest, io::Error)> {
-        side_by_side::try_for_each(lanes, |lane| {
+        side_by_side::try_for_each(lanes, side_by_side::THREADS, |lane| {
             lane.iter().try_for_each(|request| self.execute(request).map_err(|why| (request, why)))
         })
     }

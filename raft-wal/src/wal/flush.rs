@@ -29,6 +29,8 @@ pub(super) const FLUSH_BYTES: usize = 4 << 20;
 const FAST_FLUSH_BYTES: usize = 12 << 20;
 /// A flush is as large as the disk can write in this time. A node takes a much slower one for a stalled disk.
 const FLUSH_TIME: Duration = Duration::from_millis(100);
+/// On a disk whose flushes usually take this long, a paced fold may not end before the journal is full.
+const SLOW_FLUSH: Duration = Duration::from_millis(200);
 /// A write of up to this multiple of [`Options::journaled_bytes`](crate::Options) is of medium size. It goes into the journal if
 /// this many groups have one.
 const MEDIUM_FACTOR: usize = 8;
@@ -329,10 +331,10 @@ impl Wal {
     }
 
     /// The most bytes of a group that go into the journal in the next flush. If several groups have a little more than `usual`,
-    /// one sync for all is worth writing their bytes twice, unless the disk is behind already.
+    /// one sync for all is worth writing their bytes twice, unless the disk is behind already or slow.
     fn journaled_limit(&self, usual: usize) -> usize {
-        if self.unwritten_bytes <= MEDIUM_GROUPS.saturating_mul(usual) || self.unwritten_bytes >= FLUSH_BYTES
-        {
+        let is_behind = self.unwritten_bytes >= FLUSH_BYTES || self.slow_flush_time().is_some();
+        if self.unwritten_bytes <= MEDIUM_GROUPS.saturating_mul(usual) || is_behind {
             return usual;
         }
         let mut bytes = BTreeMap::new();
@@ -433,6 +435,7 @@ impl Wal {
     pub fn note_flush_time(&mut self, took: Duration) {
         let Some(flight) = &self.in_flight else { return };
         self.delayed.note_flush(flight.bytes, took);
+        self.flush_times = [took, self.flush_times[0], self.flush_times[1]];
 
         // The time of a small flush is mostly latency, so it would understate the disk's rate.
         if flight.bytes < FLUSH_BYTES / 2 {
@@ -440,6 +443,14 @@ impl Wal {
         }
         let fits = flight.bytes as u128 * FLUSH_TIME.as_nanos() / took.as_nanos().max(1);
         self.flush_bytes = fits.clamp(FLUSH_BYTES as u128, FAST_FLUSH_BYTES as u128) as usize;
+    }
+
+    /// The median time of the last three flushes, if that is 200 ms or more. So one stall does not make a disk slow.
+    /// On a slow disk, the log journals fewer bytes and folds the journal at once. See [`Wal::note_flush_time`].
+    pub fn slow_flush_time(&self) -> Option<Duration> {
+        let mut times = self.flush_times;
+        times.sort_unstable();
+        Some(times[1]).filter(|median| *median >= SLOW_FLUSH)
     }
 
     /// All requests of the flush with this round have succeeded.

@@ -265,8 +265,9 @@ impl Wal {
 
         let (filled, end) = self.journal.fill();
         let base_bytes = self.journal.base_bytes() as u64;
-        let is_blocking = !self.journal.has_room() || self.is_emptying_journal();
-        let pace = Pace { filled, end, is_blocking, base_bytes };
+        let is_urgent =
+            !self.journal.has_room() || self.is_emptying_journal() || self.slow_flush_time().is_some();
+        let pace = Pace { filled, end, is_urgent, base_bytes };
         let unsynced = &mut self.unsynced[file];
         for (life, log) in unsynced.take_step(pace) {
             // The segments must contain all data of the full file before they are synced.

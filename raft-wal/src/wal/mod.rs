@@ -20,6 +20,7 @@ pub(crate) use open::journal_bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use raft_core::{DiskId, GroupId, HardState, LogId, LogIndex, TermRuns};
@@ -92,6 +93,8 @@ pub struct Wal {
     in_flight: Option<InFlight>,
     /// The most bytes of entries in the next flush.
     flush_bytes: usize,
+    /// How long the last flushes have taken, newest first.
+    flush_times: [Duration; 3],
     /// The bytes of entries that are pending or in flight.
     unwritten_bytes: usize,
     tail: TailCache,

@@ -130,6 +130,7 @@ impl Wal {
             pending: VecDeque::new(),
             in_flight: None,
             flush_bytes: super::flush::FLUSH_BYTES,
+            flush_times: Default::default(),
             unwritten_bytes: 0,
             delayed: Delayed::default(),
             unsynced: Default::default(),

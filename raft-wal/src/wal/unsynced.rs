@@ -60,8 +60,8 @@ pub(super) struct Pace {
     /// The bytes in the next file of the journal, and the number at which rounds would wait.
     pub(super) filled: u64,
     pub(super) end: u64,
-    /// Whether rounds or a clean exit wait for the fold.
-    pub(super) is_blocking: bool,
+    /// Whether rounds or a clean exit wait for the fold, or soon would, because each step takes a slow sync.
+    pub(super) is_urgent: bool,
     /// The size of a file that has not grown. The sizes in the comments below are for the default of 16 MiB.
     pub(super) base_bytes: u64,
 }
@@ -134,7 +134,7 @@ impl Unsynced {
     fn goal(&self, pace: Pace) -> u64 {
         // For many logs with a few bytes each, one sync of the whole file system is far cheaper than a sync for each log.
         let are_small = self.all_bytes < (self.all_logs as u64 * pace.sync_bytes()).min(4 * pace.base_bytes);
-        if pace.is_blocking || (self.all_logs > SYNCS && are_small) {
+        if pace.is_urgent || (self.all_logs > SYNCS && are_small) {
             return u64::MAX;
         }
 

@@ -85,6 +85,9 @@ impl Node {
 
         // The first frame says whether this disk has room: the peer may soon lead with the votes of this node.
         self.ping_one(peer);
+        if !self.host.slow_flush.is_zero() {
+            self.host.report_slow_flush(peer.node);
+        }
 
         if let Some(root) = self.groups.get_mut(&GroupId::ROOT) {
             root.core.admit_learner(now, peer);
@@ -145,7 +148,7 @@ impl Node {
 
     /// Tells all peers that this node lives, unless its disk hangs.
     pub(in crate::node) fn ping(&mut self, now: Time) {
-        if self.disk.is_stalled(now) {
+        if self.is_silenced_by_disk(now) {
             return;
         }
 

@@ -5,6 +5,7 @@
 //! | `liveness.rs`, `neighbours.rs`, `campaigns.rs`, `campaign_queue.rs` | which nodes live, so that idle groups can sleep; who campaigns when a node dies |
 //! | `throttles.rs`, `copy_budget.rs`, `yielding.rs` | how fast learners receive their logs |
 //! | `delays.rs`, `congestion.rs`, `stretch.rs` | how slow the peers and their links are, and how far that stretches timeouts |
+//! | `slow_disks.rs` | how slow the disks are, and how long stalls and elections may therefore last |
 //! | `removed.rs` | telling a replica that it was removed while it was away |
 //! | `release.rs` | when a node may delete its replica |
 //! | `progress.rs`, `behind.rs` | asking the other members how far they are; telling all nodes who is behind |
@@ -38,6 +39,7 @@ pub(super) mod progress;
 pub(super) mod release;
 mod removed;
 mod returning;
+mod slow_disks;
 mod standing;
 pub(super) mod standing_state;
 mod stretch;

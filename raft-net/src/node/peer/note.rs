@@ -69,6 +69,8 @@ pub(in crate::node) enum Note<'a> {
     },
     /// In place of a [`Note::Answer`].
     NoAnswer { request: RequestId, why: NoAnswer },
+    /// To any node: the usual time of the sender's flushes, or 0 if its disk is [slow](super::slow_disks) no more.
+    SlowFlush { millis: u32 },
 }
 
 /// Serde writes a slice byte by byte, which for megabytes would block the node until its peers take it for dead. In

@@ -25,7 +25,8 @@ impl Group {
         }
         self.core.stretch_timeouts(self.stretch);
 
-        if host.is_congested || self.is_extended {
+        let for_disks = self.time_for_slow_votes(host);
+        if host.is_congested || self.is_extended || !for_disks.is_zero() {
             let extension = match state.leader {
                 Some(leader) if leader == host.id => self.core.peers().map(|node| host.extension(node)).max(),
                 // A leader that has announced its withdrawal sends no more heartbeats.
@@ -34,8 +35,8 @@ impl Group {
             };
             self.core.extend_timeouts(extension.unwrap_or_default());
 
-            self.contest.extension_millis =
-                self.election_extension(host).as_millis().try_into().unwrap_or(u16::MAX);
+            let for_election = self.election_extension(host) + for_disks;
+            self.contest.extension_millis = for_election.as_millis().try_into().unwrap_or(u16::MAX);
             self.is_extended = extension > Some(Duration::ZERO) || self.contest.extension_millis > 0;
         }
     }

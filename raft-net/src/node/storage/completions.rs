@@ -7,6 +7,7 @@ use raft_core::{GroupId, Time};
 use raft_wal::{DiskRoom, Maintenance, ReadError, Round, Space};
 
 use crate::frame::{FrameBody, StatePiece};
+use crate::node::mutant::Mutant;
 use crate::node::storage::disk::Owed;
 use crate::node::storage::state_work::Finished;
 use crate::node::{LogReadDone, Node, StateWorkDone};
@@ -20,8 +21,10 @@ const TO_ROOM_INTERVAL: Duration = Duration::from_secs(2);
 impl Node {
     /// All requests of this round and of all earlier rounds have succeeded.
     pub fn disk_done(&mut self, now: Time, round: Round) {
-        if let Some(began) = self.disk.flush_began.take() {
-            self.wal.note_flush_time(now.since(began));
+        if let Some(began) = self.disk.flush_began.take()
+            && !self.host.has(Mutant::IgnoresSlowDisks)
+        {
+            self.measure_flush(now.since(began));
         }
         self.wal.completed(round);
 
@@ -152,7 +155,7 @@ impl Node {
         let LogReadDone { purpose, range, result } = done;
         self.host.reads.end(purpose);
 
-        let is_stalled = self.disk.is_stalled(now);
+        let is_silenced = self.is_silenced_by_disk(now);
         let Some(group) = self.groups.get_mut(&purpose.group) else { return };
         if group.instance != purpose.instance {
             return;
@@ -173,7 +176,7 @@ impl Node {
             }
             (Err(_), Some(_)) if purpose.is_repair => {} // Another member may have them.
             (Ok(entries), None) => drop(group.apply_entries(&mut self.host, now, entries)),
-            (Ok(entries), Some(to)) if !is_stalled => group.feed(&mut self.host, to, entries),
+            (Ok(entries), Some(to)) if !is_silenced => group.feed(&mut self.host, to, entries),
             (Ok(_), Some(_)) => {}
             // Uncommitted entries were replaced meanwhile. The group requests the new ones.
             (Err(ReadError::TermMismatch { .. } | ReadError::OutOfRange { .. }), Some(_)) => {}

@@ -1,6 +1,7 @@
 //! What waits for the disk: the promises that depend on a round of the log, and how long the disk has been busy.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use raft_core::{GroupId, PersistToken, Time};
 use raft_wal::Round;
@@ -80,15 +81,20 @@ impl Disk {
 
     /// Notices a flush that does not end.
     pub(crate) fn watch(&mut self, now: Time) {
-        if !self.hangs && self.busy_since.is_some_and(|since| now.since(since) > DISK_HANG) {
+        if !self.hangs && self.stall(now) > DISK_HANG {
             self.hangs = true;
             tracing::warn!("the disk has been busy with one write for {DISK_HANG:?}: check the disk");
         }
     }
 
-    /// Whether the disk has been busy without progress for longer than [`DISK_STALL`].
+    /// For how long the disk has been busy without progress.
+    pub(crate) fn stall(&self, now: Time) -> Duration {
+        self.busy_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    /// Whether that is longer than [`DISK_STALL`].
     pub(crate) fn is_stalled(&self, now: Time) -> bool {
-        self.busy_since.is_some_and(|since| now.since(since) > DISK_STALL)
+        self.stall(now) > DISK_STALL
     }
 }
 

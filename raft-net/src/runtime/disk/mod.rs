@@ -178,7 +178,8 @@ mod tests {
 
     use super::*;
 
-    /// Records its requests. Fails to sync the files in `bad`. With a barrier, each write to a segment waits there.
+    /// Records its requests. Fails to sync the files in `bad`. With a barrier, each write to a segment and each sync of
+    /// a directory waits there.
     #[derive(Default)]
     struct Recorder(Mutex<Vec<String>>, Option<Barrier>);
 
@@ -186,9 +187,9 @@ mod tests {
         fn execute(&self, request: &DiskRequest) -> io::Result<()> {
             let line = format!("{} {}", request.name(), request.path().display());
             self.0.lock().unwrap().push(line.clone());
-            if let Some(barrier) =
-                self.1.as_ref().filter(|_| line.starts_with("write") && line.ends_with(".seg"))
-            {
+            let is_for_dir = matches!(request, DiskRequest::SyncDir { .. });
+            let waits = is_for_dir || line.starts_with("write") && line.ends_with(".seg");
+            if let Some(barrier) = self.1.as_ref().filter(|_| waits) {
                 barrier.wait();
             }
             if line.starts_with("sync-data bad") { Err(io::Error::other("gone")) } else { Ok(()) }
@@ -215,13 +216,15 @@ mod tests {
         DiskRequest::SyncData { path: Path::new(name).into() }
     }
 
-    /// Flushes a segment of each of these groups, and then the journal. No write ends before all have begun.
+    /// Flushes a new segment of each of these groups, and then the journal. No write ends before all have begun, and no
+    /// sync of a directory does.
     fn flush_side_by_side(groups: [&str; 3]) -> (Result<(), DiskFailure>, Vec<String>) {
         let write =
             |name: &str| DiskRequest::Write { path: Path::new(name).into(), offset: 0, data: Vec::new() };
         let segments = groups.map(|group| format!("{group}/1.seg"));
         let (writes, syncs) = (segments.iter().map(|it| write(it)), segments.iter().map(|it| sync(it)));
-        let requests = writes.chain(syncs).chain([write("journal"), sync("journal")]).collect();
+        let dirs = groups.map(|group| DiskRequest::SyncDir { path: Path::new(group).into() });
+        let requests = writes.chain(syncs).chain(dirs).chain([write("journal"), sync("journal")]).collect();
         let fs = Arc::new(Recorder(Mutex::default(), Some(Barrier::new(groups.len()))));
         let executor = Executor { fs: fs.clone(), counters: Arc::default(), progress: Arc::default() };
         let result = DiskPool::new(executor).flush(requests);
@@ -229,10 +232,11 @@ mod tests {
     }
 
     #[test]
-    fn segments_are_written_side_by_side_and_the_journal_after_all_their_syncs() {
+    fn segments_and_directories_are_synced_side_by_side_and_the_journal_after_all_their_syncs() {
         let (result, mut executed) = flush_side_by_side(["a", "b", "c"]);
         result.unwrap();
-        assert_eq!(executed.split_off(6), ["write journal", "sync-data journal"]);
+        assert_eq!(executed.split_off(9), ["write journal", "sync-data journal"]);
+        assert!(executed.split_off(6).iter().all(|line| line.starts_with("sync-dir")));
         assert!(executed[3..].iter().all(|line| line.starts_with("sync-data")), "{executed:?}");
     }
 

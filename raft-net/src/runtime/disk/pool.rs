@@ -48,10 +48,16 @@ impl DiskPool {
 
     /// Returns at the first failure. Other threads then end the requests that they have begun, and begin no more.
     pub(super) fn flush(&mut self, requests: Vec<DiskRequest>) -> Result<(), DiskFailure> {
-        let Lanes { before, lanes, after, .. } = Lanes::of(requests);
+        let Lanes { before, lanes, mut after, .. } = Lanes::of(requests);
         self.executor.in_order(&before, &self.has_failed)?;
         if !lanes.is_empty() {
             self.side_by_side(lanes)?;
+        }
+
+        // Groups with equal traffic begin their next segments in the same flush, and each has a directory to sync.
+        let dirs = after.iter().take_while(|request| matches!(request, DiskRequest::SyncDir { .. })).count();
+        if dirs > 1 {
+            self.side_by_side(after.drain(..dirs).map(|sync| vec![sync]).collect())?;
         }
         self.executor.in_order(&after, &self.has_failed)
     }
