@@ -540,3 +540,29 @@ fn a_snapshot_gets_through_a_busy_queue() {
     net.run(Duration::from_secs(1));
     assert!(net.log_start(3) > 0);
 }
+
+/// Submits a large command. Returns after how many milliseconds each node has `states` states, in ascending order.
+fn times_of_states(net: &mut Net, bytes: usize, states: usize) -> Vec<u64> {
+    let leader = net.leader();
+    net.submit(leader, "x".repeat(bytes).leak());
+
+    let mut times = [None; 3];
+    for millis in (5..1_000).step_by(5) {
+        net.run(Duration::from_millis(5));
+        for (id, time) in (1..).zip(&mut times) {
+            *time = time.or((state_files(net, id).len() == states).then_some(millis));
+        }
+    }
+
+    times.sort_unstable();
+    times.into_iter().map(Option::unwrap).collect()
+}
+
+#[test]
+fn replicas_write_a_large_state_in_turns() {
+    let limits = Limits { snapshot_interval: 1 << 20, ..Limits::default() };
+    let mut net = Net::with(3, limits, raft_wal::Options::default());
+
+    assert_eq!(times_of_states(&mut net, 4_400_000, 1), [5, 5, 5], "the size of the first state is unknown");
+    assert_eq!(times_of_states(&mut net, 4_500_000, 2), [5, 120, 230], "a turn lasts just over 110 ms");
+}

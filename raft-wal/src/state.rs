@@ -23,6 +23,9 @@ const VERSION: u16 = 1;
 /// The bytes of content in each chunk but the last one.
 const CHUNK_BYTES: usize = 64 * 1024;
 const CHUNK_HEADER_LEN: u64 = 8;
+/// Full chunks are written together once they have this many bytes, which is enough to bypass the page cache. The cache
+/// would hand the disk the whole state at its sync, and the flushes of all groups would wait behind it.
+const WRITE_BYTES: usize = 512 * 1024;
 
 /// The first chunk of a file.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +54,8 @@ pub struct StateWriter {
     id: StateId,
     buffer: Vec<u8>,
     chunks: u64,
+    /// The headers and contents of the chunks that are not written yet, and their place in the file.
+    unwritten: Vec<Bytes>,
     offset: u64,
     /// Keeps the directory.
     _pin: Pin,
@@ -74,7 +79,19 @@ impl StateWriter {
         id: StateId,
         pin: Pin,
     ) -> Self {
-        Self { fs, dir, path, group, life, id, buffer: Vec::new(), chunks: 0, offset: 0, _pin: pin }
+        Self {
+            fs,
+            dir,
+            path,
+            group,
+            life,
+            id,
+            buffer: Vec::new(),
+            chunks: 0,
+            unwritten: Vec::new(),
+            offset: 0,
+            _pin: pin,
+        }
     }
 
     fn begin(&mut self) -> io::Result<()> {
@@ -104,10 +121,16 @@ impl StateWriter {
         let mut header = Vec::with_capacity(CHUNK_HEADER_LEN as usize);
         header.extend_from_slice(&(content.len() as u32).to_le_bytes());
         header.extend_from_slice(&crc(self.chunks, &content).to_le_bytes());
-        let len = (header.len() + content.len()) as u64;
-        self.put(self.offset, vec![header.into(), content.into()])?;
-        self.offset += len;
+        let is_full = content.len() == CHUNK_BYTES;
+        self.unwritten.extend([Bytes::from(header), Bytes::from(content)]);
         self.chunks += 1;
+
+        let len: usize = self.unwritten.iter().map(Bytes::len).sum();
+        if !is_full || len >= WRITE_BYTES {
+            let data = std::mem::take(&mut self.unwritten);
+            self.put(self.offset, data)?;
+            self.offset += len as u64;
+        }
         Ok(())
     }
 

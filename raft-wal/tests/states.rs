@@ -2,12 +2,14 @@
 
 use std::io::{Read, Write};
 use std::path::Path;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use raft_core::{Configuration, Membership};
 use raft_wal::memory_disk::MemoryDisk;
-use raft_wal::{Fs, StateId, Wal};
+use raft_wal::{DiskRequest, Fs, StateId, Wal};
 
+use crate::support::watched::Watched;
 use crate::support::{self, command, content, group, id, open, run, small, state_file};
 
 fn clean_up(wal: &mut Wal, fs: &MemoryDisk) {
@@ -87,4 +89,44 @@ fn a_state_that_arrives_for_a_removed_group_does_not_touch_the_next_one() {
     drop(wal);
     let (_, found) = open(&fs, small()).unwrap();
     assert_eq!(found[0].states.len(), 1);
+}
+
+/// Smaller writes would collect in the page cache, and the final sync would delay the flushes of all groups.
+#[test]
+fn a_large_state_is_written_in_pieces_that_bypass_the_page_cache() {
+    let disk = MemoryDisk::new();
+    let sizes = Arc::new(Mutex::new(Vec::new()));
+    let execute = {
+        let disk = disk.clone();
+        let sizes = sizes.clone();
+        move |request: &DiskRequest| {
+            if let DiskRequest::Write { data, .. } = request {
+                sizes.lock().unwrap().push(data.iter().map(Bytes::len).sum::<usize>() / 1024);
+            }
+            disk.execute(request)
+        }
+    };
+    let fs = Arc::new(Watched { disk: disk.clone(), execute });
+    let (mut wal, _) = Wal::open(fs, Path::new(support::DIR), small()).unwrap();
+    run(&mut wal, &disk, |batch| {
+        batch.create(group(1), &Configuration::none(), Bytes::new());
+        batch.append(group(1), command(1, 1, "a"));
+    });
+    sizes.lock().unwrap().clear();
+
+    let content: Vec<u8> = (0..1_124 * 1024).map(|at: u32| (at % 251) as u8).collect();
+    let state_id = StateId { last: id(1, 1), membership: Membership::default() };
+    let mut writer = wal.state_writer(group(1), state_id).unwrap();
+    writer.write_all(&content).unwrap();
+    let state = writer.finish().unwrap();
+    assert_eq!(
+        *sizes.lock().unwrap(),
+        [0, 0, 512, 512, 100, 0],
+        "in KiB, with the magic, the header and the end"
+    );
+
+    run(&mut wal, &disk, |batch| batch.keep_state(group(1), state));
+    let mut read = Vec::new();
+    wal.state(group(1), id(1, 1)).unwrap().open().unwrap().read_to_end(&mut read).unwrap();
+    assert!(read == content);
 }

@@ -208,7 +208,7 @@ impl RealFs {
         let mut rest = all;
         let end = offset + data.iter().map(|piece| piece.len() as u64).sum::<u64>();
         let writing = file.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(part) = direct::part(offset..end, || self.is_followed(path)) {
+        if let Some(part) = direct::part(offset..end, || layout::is_segment(path) && self.is_followed(path)) {
             offset = self.direct.write((path, &file.cached, &file.direct), part, &mut rest)?;
         }
         write_cached(&file.cached, offset, rest)?;
@@ -530,7 +530,7 @@ mod tests {
     fn a_log_with_a_lagging_reader_stays_in_the_page_cache() {
         let dir = tempfile::tempdir().unwrap();
         let fs = RealFs::new();
-        let [old, new]: [Arc<Path>; 2] = ["1", "2"].map(|name| dir.path().join(name).into());
+        let [old, new]: [Arc<Path>; 2] = ["1.seg", "2.seg"].map(|name| dir.path().join(name).into());
         fs.execute(&DiskRequest::Create { path: new.clone() }).unwrap();
         fs.note_reader(&old);
         write(&fs, &new, 0, vec![Bytes::from(vec![7; 1_000_000])]);

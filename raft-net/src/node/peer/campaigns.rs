@@ -47,7 +47,7 @@ impl Group {
     }
 
     /// The position of a node among the voters, counted from the first voter on.
-    fn rank(&self, node: NodeId) -> Option<usize> {
+    pub(in crate::node) fn rank(&self, node: NodeId) -> Option<usize> {
         let voters = self.core.membership().voters();
         let position = |node| voters.voters().iter().position(|voter| voter.node == node);
         let count = voters.voters().len();

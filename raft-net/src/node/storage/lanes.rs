@@ -45,7 +45,10 @@ impl Lane {
         if self.queue.is_empty() || self.running.len() >= limit.all || quick.count() >= limit.quick {
             return None;
         }
-        self.queue.pop_front().inspect(|work| self.running.push((work.purpose, now)))
+
+        // A work that is not due needs no timer, because the node has a turn with each ping.
+        let first_due = self.queue.iter().position(|work| work.is_due(now))?;
+        self.queue.remove(first_due).inspect(|work| self.running.push((work.purpose, now)))
     }
 }
 

@@ -83,7 +83,7 @@ impl Group {
 
         self.load_state(host, wal);
         if room == DiskRoom::Enough {
-            self.capture_at_segment_end(host, wal);
+            self.capture_at_segment_end(host, now, wal);
             self.write_captured(host);
             if self.snapshots.taking.is_none() && self.lacks_spare_state(wal) {
                 // Request the spare state only once, because the machine may fail to write it.

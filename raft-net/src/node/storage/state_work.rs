@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use raft_core::{GroupId, LogId, NodeId, ReadId};
+use raft_core::{GroupId, LogId, NodeId, ReadId, Time};
 use raft_wal::{StateError, StateFile, StateWriter, StoredState, UnsyncedState};
 
 use crate::frame::StatePiece;
@@ -91,6 +91,8 @@ pub(crate) struct NewState {
     pub(crate) most: u64,
     /// Whether it is one of the [last states](super::last_states), which are synced together.
     pub(crate) is_last: bool,
+    /// The earliest time to write it.
+    pub(crate) write_at: Time,
 }
 
 /// What the node must remember about the state file of a clean stop, until that file is synced.
@@ -210,6 +212,11 @@ impl StateWork {
     /// Whether it gives a machine its state.
     pub fn is_load(&self) -> bool {
         matches!(self.task, Task::Load { .. })
+    }
+
+    /// Whether it may begin.
+    pub(super) fn is_due(&self, now: Time) -> bool {
+        !matches!(&self.task, Task::Take { file, .. } if now < file.write_at)
     }
 
     /// Whether it applies entries.

@@ -26,6 +26,13 @@ const CAPTURED_MAX: usize = 8;
 /// How long followers wait for the next attempt after the machine has failed to write a state. It doubles with each failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const RETRY_DOUBLINGS: u32 = 6;
+/// The replicas of a group write states of at least this size in turns.
+const LARGE_STATE_BYTES: u64 = 4 << 20;
+/// A turn lasts as long as the state takes at 40 MB/s, but at most [`LONGEST_TURN`].
+const TURN_NANOS_PER_BYTE: u64 = 25;
+const LONGEST_TURN: Duration = Duration::from_millis(500);
+/// With three turns, a majority of three or more voters is never writing.
+const TURNS: usize = 3;
 
 /// How many states a log of so many snapshot intervals gets by itself. The first 8 take 8 intervals, the next 8 take 16, and so on.
 fn states_within(intervals: u64) -> u64 {
@@ -91,12 +98,13 @@ impl Group {
     fn begin_state(&mut self, host: &mut Host, now: Time, wal: &Wal, most: u64, is_last: bool) {
         let Some(form) = self.form_of_state(host, now) else { return };
 
-        self.snapshots.is_requested = false;
+        let is_awaited = std::mem::take(&mut self.snapshots.is_requested) || is_last;
         self.snapshots.applied_bytes = 0;
         let index = if form == Form::Marker { self.applier.applied().prev() } else { self.applier.applied() };
         let Some(file) = self.new_state(wal, index, most) else { return };
 
-        let file = NewState { is_last, ..file };
+        let write_at = if is_awaited { now } else { self.own_turn(host, now) };
+        let file = NewState { is_last, write_at, ..file };
         let last = file.last;
         if let Some(runner) = self.applier.lend() {
             self.snapshots.taking = Some(last);
@@ -105,6 +113,19 @@ impl Group {
             self.snapshots.taking = Some(last);
             host.states.request(self.state_purpose(Kind::Take), Task::Take { file, content });
         }
+    }
+
+    /// When this replica writes a state that is due now. All replicas reach the same entry at the same moment. If they
+    /// all wrote a large state then, the other groups on their nodes would have no fast majority.
+    fn own_turn(&self, host: &Host, now: Time) -> Time {
+        let bytes = self.snapshots.state_bytes;
+        if bytes < LARGE_STATE_BYTES {
+            return now;
+        }
+
+        let turn = Duration::from_nanos(bytes.saturating_mul(TURN_NANOS_PER_BYTE)).min(LONGEST_TURN);
+        let earlier_turns = self.rank(host.id).unwrap_or(0) % TURNS;
+        now.after(turn * earlier_turns as u32)
     }
 
     /// What the next state holds. `None` until the others have said which version they read.
@@ -148,18 +169,20 @@ impl Group {
             last,
             most,
             is_last: false,
+            write_at: Time::ZERO,
         })
     }
 
     /// Copies the state of a machine without a worker now, even if an earlier one is still being written. Entries must have been
     /// applied since that one.
-    pub(super) fn capture_state(&mut self, host: &Host, wal: &Wal) {
+    pub(super) fn capture_state(&mut self, host: &Host, now: Time, wal: &Wal) {
         if self.snapshots.captured.len() < CAPTURED_MAX
             && self.may_capture(host)
             && let Some(file) = self.new_state(wal, self.applier.applied(), u64::MAX)
             && let Some(content) = self.applier.snapshot()
         {
             self.snapshots.applied_bytes = 0;
+            let file = NewState { write_at: self.own_turn(host, now), ..file };
             self.snapshots.captured.push_back(Captured { file, content });
         }
     }

@@ -65,13 +65,13 @@ impl Group {
     }
 
     /// Captures a state, if the machine has just applied the last entry of a segment.
-    pub(super) fn capture_at_segment_end(&mut self, host: &Host, wal: &Wal) {
+    pub(super) fn capture_at_segment_end(&mut self, host: &Host, now: Time, wal: &Wal) {
         let applied = self.applier.applied();
         if self.follows_segments()
             && self.snapshots.applied_bytes >= self.snapshots.spacing()
             && wal.segment_end(self.id, applied) == Some(applied)
         {
-            self.capture_state(host, wal);
+            self.capture_state(host, now, wal);
             self.note_roll(host);
         }
     }
