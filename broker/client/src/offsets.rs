@@ -19,7 +19,7 @@ use crate::retry::{Attempts, Retriable, Retry};
 
 /// The replica ids of ListOffsets. For the second, a leader answers without asking its followers.
 const CONSUMER: BrokerId = BrokerId(-1);
-const DEBUGGING: BrokerId = BrokerId(-2);
+pub(crate) const DEBUGGING: BrokerId = BrokerId(-2);
 
 /// An offset to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -139,7 +139,8 @@ impl Producer {
 
     /// The same for [replacements](named).
     pub async fn send_replacement(&mut self, records: BTreeMap<i32, NewRecord>) -> Vec<Delivery> {
-        self.send_batches(records, |_| 1, |record, _| named::encode_replacement(record)).await
+        self.send_batches(records, |_| 1, |record, _| named::encode_replacement(std::slice::from_ref(record)))
+            .await
     }
 
     /// The same for records that were read from another cluster.

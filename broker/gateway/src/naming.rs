@@ -123,8 +123,8 @@ impl Stored {
 
 /// What a leader has done with a named batch.
 pub(crate) enum Answer {
-    /// The offset of the batch, and the job that it has replaced.
-    Appended(i64, Option<Repeat>),
+    /// The offset of the batch, and the jobs that it has replaced.
+    Appended(i64, Option<Repeats>),
     Repeated(Repeats),
 }
 
@@ -158,7 +158,7 @@ impl Gateway {
     }
 
     /// Appends those of the records whose ids are new, in one batch, and returns a result for each record. The ids all
-    /// differ, and a replacement comes alone. If one id conflicts, no record is appended.
+    /// differ, and either all records are replacements or none is. If one id conflicts, no record is appended.
     pub(crate) async fn append_named(
         &self,
         topic: &str,
@@ -178,14 +178,14 @@ impl Gateway {
                     .collect());
             }
 
-            let batch = match unsent[..] {
-                [only] if namings[only].replaces => named::encode_replacement(&records[only]),
-                _ => named::encode(&unsent.iter().map(|index| records[*index].clone()).collect::<Vec<_>>()),
-            };
+            let encode = if namings[0].replaces { named::encode_replacement } else { named::encode };
+            let batch = encode(&unsent.iter().map(|index| records[*index].clone()).collect::<Vec<_>>());
             match RETRY.run_idempotent(|| self.append_named_once(topic, partition, batch.clone())).await? {
                 Answer::Appended(first, replaced) => {
-                    for (offset, index) in (first..).zip(unsent) {
-                        results[index] = Some(Ok(Stored::new(offset, replaced, partition)));
+                    let mut replaced = replaced.iter().flat_map(|jobs| &jobs.0).copied().peekable();
+                    for (position, index) in unsent.into_iter().enumerate() {
+                        let earlier = replaced.next_if(|job| job.position == position);
+                        results[index] = Some(Ok(Stored::new(first + position as i64, earlier, partition)));
                     }
                 }
                 Answer::Repeated(Repeats(repeats)) => {
@@ -210,7 +210,7 @@ impl Gateway {
         let repeats = repeats_in(&response).filter(|repeats| !repeats.0.is_empty());
 
         match (offset_in(&response, topic), repeats) {
-            (Ok(offset), repeats) => Ok(Answer::Appended(offset, repeats.map(|repeats| repeats.0[0]))),
+            (Ok(offset), repeats) => Ok(Answer::Appended(offset, repeats)),
             (Err(_), Some(repeats)) => Ok(Answer::Repeated(repeats)),
             (Err(Failed::Refused(error)), None)
                 if response.error_code == ResponseError::InvalidRecordState.code() =>

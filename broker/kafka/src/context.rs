@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_core::service::Backend;
+use broker_core::share::LetterIndexes;
 use manager_metadata::auth::Audit;
 use parking_lot::Mutex;
 use raft_net::monitoring::Queue;
@@ -40,6 +41,8 @@ pub(crate) struct ServerContext {
     pub(crate) responses: ResponseBudget,
     /// One permit for each batch that may be decompressed at the same time.
     pub(crate) decompressing: Arc<Semaphore>,
+    /// Where the dead letters are that clients have asked about.
+    pub(crate) letters: Arc<LetterIndexes>,
     /// Checks who clients are.
     pub(crate) authenticator: Authenticator,
     /// What clients have requested so far.
@@ -73,6 +76,7 @@ impl ServerContext {
             responses,
             decompressing: Arc::new(Semaphore::new(limits.decompressions.clamp(1, cores))),
             configs: Arc::new(RequestConfigs::new(&limits)),
+            letters: Arc::default(),
             authenticator: Authenticator::default(),
             request_metrics: Arc::new(RequestMetrics::new(served)),
             audit: Arc::default(),
@@ -102,6 +106,7 @@ impl ServerContext {
             requests,
             responses,
             decompressing: self.decompressing.clone(),
+            letters: self.letters.clone(),
             authenticator: self.authenticator.clone(),
             request_metrics: self.request_metrics.clone(),
             audit: self.audit.clone(),

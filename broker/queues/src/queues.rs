@@ -14,7 +14,7 @@ use crate::redrive::shared::Shared;
 /// How long the coordinators may take to list their groups.
 pub(crate) const LIST_WITHIN: Duration = Duration::from_secs(10);
 
-/// The queues of one cluster. Its clones share what they have read of dead-letter topics, and take turns at a redrive.
+/// The queues of one cluster. Its clones take turns at a redrive.
 #[derive(Clone)]
 pub struct Queues {
     pub(crate) client: Client,
@@ -43,11 +43,5 @@ impl Queues {
     /// The groups that may read these topics, or send dead letters there.
     pub(crate) async fn users_of(&self, topics: &[&str]) -> Result<GroupList, Error> {
         self.client.list_users_of(topics, Instant::now() + LIST_WITHIN).await
-    }
-
-    /// Closes idle connections, and frees unused counts of dead letters. A long-running program calls this regularly.
-    pub fn close_idle(&self) {
-        self.client.close_idle();
-        self.redrives.forget_idle();
     }
 }

@@ -131,7 +131,7 @@ impl Client {
 
         let install = async |part: QueueState| {
             let topic = Topic::found(self, name, topic_id);
-            topic.change_jobs(group, *number, &INSTALL_STATE, &part).await.map(drop)
+            topic.change_jobs(group, *number, &INSTALL_STATE, &part).await.outcome.map(drop)
         };
 
         // A part must not overtake an earlier part, whose scheduled jobs would count as due.

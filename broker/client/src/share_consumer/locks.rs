@@ -14,7 +14,6 @@ use kafka_protocol::messages::share_acknowledge_request::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::is_answered;
 use crate::error::Error;
 use crate::topic::Topic;
 
@@ -59,9 +58,9 @@ pub(super) struct Holder {
 }
 
 /// The end of an acknowledgement.
-pub struct Answer {
+pub struct Answer<T = ()> {
     /// What the last attempt has returned.
-    pub outcome: Result<(), Error>,
+    pub outcome: Result<T, Error>,
     /// Whether an attempt may have taken effect without an answer.
     pub is_in_doubt: bool,
 }
@@ -144,35 +143,16 @@ impl Holder {
 
     /// Sends acknowledgements to the leader, until it answers or the client gives up.
     pub(super) async fn repeat(&self, partition: i32, request: ShareAcknowledgeRequest) -> Answer {
-        let mut topic = self.topic.clone();
-        let mut failing = None;
-        let mut is_in_doubt = false;
-
-        loop {
-            if let Some(leader) = topic.by_leader([(partition, ())]).into_keys().next() {
-                let response = topic.exchange(&[(leader, request.clone())]).await.pop();
-                let error = response.as_ref().map(|response| {
-                    match response.responses.iter().flat_map(|it| &it.partitions).next() {
-                        Some(answer) if RENEWAL_FORBIDDEN.is_in(&answer.unknown_tagged_fields) => {
-                            (ResponseError::PolicyViolation.code(), answer.error_message.as_deref())
-                        }
-                        Some(answer) => (answer.error_code, answer.error_message.as_deref()),
-                        None => (response.error_code, response.error_message.as_deref()),
-                    }
-                });
-
-                match error.map_or(Ok(false), |(code, message)| is_answered(code, message)) {
-                    Ok(true) => return Answer { outcome: Ok(()), is_in_doubt },
-                    Err(error) => return Answer { outcome: Err(error), is_in_doubt },
-                    Ok(false) => {
-                        is_in_doubt |=
-                            error.is_none_or(|(code, _)| code == ResponseError::RequestTimedOut.code())
-                    }
+        let answer = self.topic.call_leader(partition, request, |response| {
+            match response.responses.iter().flat_map(|it| &it.partitions).next() {
+                Some(answer) if RENEWAL_FORBIDDEN.is_in(&answer.unknown_tagged_fields) => {
+                    (ResponseError::PolicyViolation.code(), answer.error_message.as_deref())
                 }
+                Some(answer) => (answer.error_code, answer.error_message.as_deref()),
+                None => (response.error_code, response.error_message.as_deref()),
             }
-            if let Err(error) = topic.find_leader(&mut failing, partition, true).await {
-                return Answer { outcome: Err(error), is_in_doubt };
-            }
-        }
+        });
+        let Answer { outcome, is_in_doubt } = answer.await;
+        Answer { outcome: outcome.map(drop), is_in_doubt }
     }
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::partition::{PartitionError, PartitionRead};
 use crate::link::{CheckedCopy, CutCommand};
-use crate::record::named::{BatchIds, Repeat};
+use crate::record::named::{BatchIds, Repeats};
 use crate::record::{CheckedBatch, DEFAULT_MAX_BATCH_BYTES, LeaderEpoch, Offset, RecordRules};
 
 /// A committed batch.
@@ -168,7 +168,7 @@ pub trait Partitions: Send + Sync + 'static {
         Err(PartitionError::NoDeduplication)
     }
 
-    /// Commits a [replacement](crate::record::named). Also returns the job that had its id.
+    /// Commits a [replacement](crate::record::named). Also returns the jobs that had its ids.
     ///
     /// # Errors
     /// Those of [`start_named`](Self::start_named), and [`PartitionError::NotReplaced`].
@@ -178,7 +178,7 @@ pub trait Partitions: Send + Sync + 'static {
         partition: i32,
         batch: (CheckedBatch, BatchIds),
         timeout: Duration,
-    ) -> Result<(Produced, Option<Repeat>), PartitionError> {
+    ) -> Result<(Produced, Option<Repeats>), PartitionError> {
         let _ = (topic, partition, batch, timeout);
         Err(PartitionError::NoDeduplication)
     }

@@ -43,7 +43,7 @@ impl ShareRuntime {
     /// Checks that every group of the partition could deliver records with these timestamps on time, if the records
     /// were appended now, in this order. Near a limit, it reads some unread records first. It is safe to cancel.
     ///
-    /// `replaces_in` is the number of a group in which the only record replaces a delayed record.
+    /// `replaces_in` is the number of a group in which each record replaces a delayed record.
     ///
     /// # Errors
     /// [`LateJob`]

@@ -48,9 +48,9 @@ impl Examined {
         all.map_or((0, None), |times| (times.scheduled, Some(later(times.latest_ms, schedule.delay))))
     }
 
-    /// Has the block of a cancelled record examined again.
-    pub(super) fn forget(&mut self, offset: Offset) {
-        self.0.retain(|start, (end, _)| !(*start..*end).contains(&offset));
+    /// Has the blocks of cancelled records examined again.
+    pub(super) fn forget(&mut self, offsets: &Range<Offset>) {
+        self.0.retain(|start, (end, _)| *end <= offsets.start || offsets.end <= *start);
     }
 
     /// Forgets the blocks that begin before these offsets, and returns the first offsets that no block covers.

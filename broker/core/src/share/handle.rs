@@ -21,8 +21,8 @@ use crate::record::{Isolation, LeaderEpoch, Offset, now_ms};
 use crate::search::Search;
 use crate::service::PartitionError;
 use crate::service::share::{
-    Acknowledgements, AcquireLimit, Acquired, JobQuery, LockEnd, LockOwner, Purge, ShareError,
-    SharePartition, UnfinishedJobs,
+    Acknowledgements, AcquireLimit, Acquired, JobChange, JobQuery, LockEnd, LockOwner, Purge, ShareError,
+    SharePartition, Unchanged, UnfinishedJobs,
 };
 
 /// The most ranges in one list of unfinished jobs.
@@ -313,29 +313,26 @@ impl SharePartition for Handle {
         Ok(true)
     }
 
-    async fn cancel(&self, offset: Offset) -> Result<(), ShareError> {
+    async fn change(&self, change: &JobChange) -> Result<Unchanged, ShareError> {
         self.begin().await?;
-        let view = self.runtime.serving()?;
-        if (Offset::ZERO..view.log_start).contains(&offset) {
-            let why = "the job has already ended, and its record is deleted";
-            return Err(ShareError::NotCancelled { offset, why });
-        }
-        if !(view.log_start..view.high_watermark).contains(&offset) {
-            return Err(ShareError::NotCancelled { offset, why: "the partition has no such record" });
+        if change.action == LockEnd::Retry {
+            self.runtime.look_ahead(self.of).await;
         }
 
-        // A fetch or a scrape may just have found that the job is scheduled.
-        let (first, pending) = self.runtime.with(|leader, _| {
-            let is_changing = leader.queue(self.of).is_some_and(|queue| queue.is_changing(offset));
-            (leader.cancel(self.of, offset), is_changing.then(|| leader.issued()))
+        // A fetch or a scrape may just have found that a job is scheduled.
+        let pending = self.runtime.with(|leader, _| {
+            let queue = leader.queue(self.of)?;
+            change.offsets.iter().any(|offsets| queue.is_changing(offsets)).then(|| leader.issued())
         });
-        let number = match pending {
-            Some(pending) => {
-                self.runtime.commit_of(pending).await.map_err(|_| PartitionError::NotReady)?;
-                self.runtime.with(|leader, _| leader.cancel(self.of, offset))?
-            }
-            None => first?,
-        };
-        Ok(self.runtime.commit_of(number).await?)
+        if let Some(pending) = pending {
+            self.runtime.commit_of(pending).await.map_err(|_| PartitionError::NotReady)?;
+        }
+
+        let view = self.runtime.serving()?;
+        let stored = view.log_start..view.high_watermark;
+        let (unchanged, number) =
+            self.runtime.with(|leader, _| leader.change_jobs(self.of, change, &stored))?;
+        self.runtime.commit_of(number).await?;
+        Ok(unchanged)
     }
 }

@@ -23,7 +23,8 @@ use super::settle::{Change, Outcome, Settle, Subscription, Transition};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::PartitionView;
 use crate::service::share::{
-    Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, LockOwner, Purge, SessionEnd, ShareError,
+    Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, JobChange, LockOwner, Purge, SessionEnd,
+    ShareError, Unchanged,
 };
 
 /// The most changes in one entry, which then has less than a megabyte beside the reasons of rejections.
@@ -374,15 +375,20 @@ impl ShareLeader {
         Ok(self.issued())
     }
 
-    /// Finishes a record that is held, or waits for a worker or for its time. Returns the number to wait for. It needs
-    /// feature level 11.
-    ///
-    /// # Errors
-    /// [`ShareError::NotCancelled`], [`ShareError::NotSubscribed`]. Nothing has changed then.
-    pub fn cancel(&mut self, of: Subscription, offset: Offset) -> Result<u64, ShareError> {
-        self.begun(of).ok_or(ShareError::NotSubscribed)?;
-        self.change(of.group, |queue| queue.cancel(offset)).ok_or(ShareError::NotSubscribed)??;
-        Ok(self.issued())
+    /// Changes those of the records that are among the `stored` offsets. Also returns the number to wait for.
+    pub(super) fn change_jobs(
+        &mut self,
+        of: Subscription,
+        change: &JobChange,
+        stored: &Range<Offset>,
+    ) -> Result<(Unchanged, u64), ShareError> {
+        let before = self.issued();
+        let unchanged =
+            self.begun(of).and_then(|_| self.change(of.group, |queue| queue.change_jobs(change, stored)));
+
+        // A refusal need not wait for the changes of others.
+        let number = if self.issued() > before { self.issued() } else { self.committed };
+        Ok((unchanged.ok_or(ShareError::NotSubscribed)?, number))
     }
 
     /// Cancels the records before `end`. Returns their number.

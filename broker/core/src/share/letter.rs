@@ -22,10 +22,48 @@ pub const LETTER_HEADERS: &str = "__dlq.errors.";
 /// How much is read for one batch of letters.
 const READ_BYTES: usize = 1 << 20;
 /// How much of a batch is decompressed to find its records.
-const PLAIN_BYTES_MAX: u64 = 64 << 20;
+pub(super) const PLAIN_BYTES_MAX: u64 = 64 << 20;
 
 /// The header of a letter whose job was itself a letter: the job's deliveries in all earlier queues.
 const EARLIER_DELIVERIES: &str = "earlier.delivery.count";
+
+/// Whose job a dead letter stands for, and where that job was.
+#[derive(Clone, Copy, Debug)]
+pub struct Envelope<'a> {
+    /// The share group.
+    pub group: &'a str,
+    /// The topic of the job.
+    pub topic: &'a str,
+    /// The job's partition.
+    pub partition: i32,
+    /// The job's offset.
+    pub offset: i64,
+}
+
+impl<'a> Envelope<'a> {
+    /// `None` if the record is no dead letter. The last header of a name counts, because a letter's own headers follow
+    /// those of its job.
+    pub fn of(record: &'a Content) -> Option<Self> {
+        let [mut group, mut topic, mut partition, mut offset] = [None; 4];
+        for (name, value) in record.headers() {
+            match name.strip_prefix(LETTER_HEADERS.as_bytes()) {
+                Some(b"group") => group = value,
+                Some(b"topic") => topic = value,
+                Some(b"partition") => partition = value,
+                Some(b"offset") => offset = value,
+                _ => {}
+            }
+        }
+
+        let text = |value: Option<&'a [u8]>| str::from_utf8(value?).ok();
+        Some(Self {
+            group: text(group)?,
+            topic: text(topic)?,
+            partition: text(partition)?.parse().ok().filter(|number| *number >= 0)?,
+            offset: text(offset)?.parse().ok()?,
+        })
+    }
+}
 
 /// Where a dead letter comes from, for a worker that gets the letter as a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! What the leader of a queue adds to deduplication ids: it knows which jobs run, and lets a replacement cancel a job.
 //!
-//! A replacement is one entry, which stores the new job and cancels the earlier job on every replica. No replica knows
-//! whether a worker has the earlier job, so this leader checks that, and delivers the job to no one until the outcome
-//! of the entry is certain.
+//! A replacement is one entry, which stores the new jobs and cancels the earlier jobs on every replica. No replica
+//! knows whether a worker has an earlier job, so this leader checks that, and delivers those jobs to no one until the
+//! outcome of the entry is certain.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::runtime::ShareRuntime;
 use crate::job_state::JobState;
 use crate::partition::{PartitionState, ReplacementPermit};
 use crate::record::Offset;
-use crate::record::named::{BatchIds, Repeat, Repeats};
+use crate::record::named::{BatchIds, Repeats};
 use crate::service::PartitionError;
 
 /// While this exists, the partition appends the replacement when it is proposed. Drop it at any time after that, even
@@ -20,8 +20,8 @@ pub struct Replacement {
     runtime: Arc<ShareRuntime>,
     group: u64,
     permit: Arc<ReplacementPermit>,
-    /// The job that had the id.
-    pub earlier: Option<Repeat>,
+    /// The jobs that had the ids.
+    pub earlier: Option<Repeats>,
 }
 
 impl ShareRuntime {
@@ -39,16 +39,33 @@ impl ShareRuntime {
         Some(repeats)
     }
 
-    /// See [`PartitionState::has_replacement`].
-    pub fn has_replacement(&self, state: &PartitionState, ids: &BatchIds) -> bool {
-        state.has_replacement(ids, self.schedule())
+    /// The jobs that have the ids of a replacement.
+    ///
+    /// # Errors
+    /// [`PartitionError::RepeatedIds`] with the records that are [stored already](PartitionState::stored_replacements).
+    pub fn replaced_by(
+        &self,
+        state: &PartitionState,
+        group: u64,
+        ids: &BatchIds,
+    ) -> Result<Option<Repeats>, PartitionError> {
+        let Some(earlier) = self.repeats(state, group, ids) else { return Ok(None) };
+        let stored = state.stored_replacements(ids, self.schedule());
+        let repeated: Box<[_]> =
+            earlier.0.iter().filter(|job| stored.contains(&job.position)).copied().collect();
+
+        if repeated.is_empty() {
+            Ok(Some(earlier))
+        } else {
+            Err(PartitionError::RepeatedIds(Repeats(repeated)))
+        }
     }
 
     /// Prepares the partition for a replacement. The queue's group must have begun, and the ids must follow its jobs.
     ///
     /// # Errors
-    /// [`PartitionError::RepeatedIds`] if the partition [has the replacement](Self::has_replacement) already.
-    /// [`PartitionError::NotReplaced`], [`PartitionError::IdInFlight`], or an error that ends the leadership.
+    /// Those of [`replaced_by`](Self::replaced_by), [`PartitionError::NotReplaced`], [`PartitionError::IdInFlight`], or
+    /// an error that ends the leadership.
     pub fn begin_replacement(
         self: &Arc<Self>,
         state: &PartitionState,
@@ -56,17 +73,12 @@ impl ShareRuntime {
         ids: &BatchIds,
     ) -> Result<Replacement, PartitionError> {
         self.serving()?;
-        let earlier = self.repeats(state, group, ids).and_then(|repeats| repeats.0.first().copied());
-        if let Some(earlier) = earlier
-            && self.has_replacement(state, ids)
-        {
-            return Err(PartitionError::RepeatedIds(Repeats([earlier].into())));
-        }
+        let earlier = self.replaced_by(state, group, ids)?;
 
         // An earlier attempt of the same request may have been committed since that check.
-        let checked = earlier.map(|earlier| Offset::new(earlier.offset));
+        let checked = earlier.iter().flat_map(|jobs| &jobs.0).map(|job| Offset::new(job.offset));
         let permit =
-            state.permit_replacement(ids, group, self.epoch).filter(|permit| permit.earlier() == checked);
+            state.permit_replacement(ids, group, self.epoch).filter(|permit| permit.earlier().eq(checked));
         let permit = permit.ok_or(PartitionError::IdInFlight)?;
 
         let reserved = self.with(|leader, _| {

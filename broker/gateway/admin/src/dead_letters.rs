@@ -26,7 +26,7 @@ use crate::jobs::{SEARCH_WITHIN, all_done, job_ids};
 use crate::queues;
 use crate::redrive::{letter, refusal};
 
-/// How long one request reads letters to count them. The next request continues there.
+/// How long one request waits for the leaders to index letters. The next request continues there.
 const COUNT_WITHIN: Duration = Duration::from_secs(1);
 /// After this time a list begins no further read. A manager waits 5 s for it.
 const LIST_WITHIN: Duration = Duration::from_secs(2);
@@ -167,7 +167,7 @@ pub(crate) async fn discard(
         QueueError::Client(error) => refusal(error.into()),
         error => queues::refusal(error),
     })?;
-    if let Some(letters) = &planned.dead_letter_topic {
+    if let Some(letters) = planned.dead_letter_topic() {
         gateway.check(&principal, Operation::Read, Resource::Topic(letters))?;
     }
 

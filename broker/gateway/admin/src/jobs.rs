@@ -21,7 +21,7 @@ use crate::queues::refusal;
 
 /// The most jobs in one list.
 const JOBS_MAX: usize = 1_000;
-/// The most ids in one request. Each takes a commit.
+/// The most ids in one request.
 const IDS_MAX: usize = 100;
 /// How long a request searches the dead letters for a job, or cancels the jobs of a key.
 /// A manager waits 5 s for the response.

@@ -53,7 +53,7 @@ impl GroupMonitor {
             let mut pause = INTERVAL;
             loop {
                 sleep(pause).await;
-                self.gateway.queues.close_idle();
+                self.gateway.queues.client().close_idle();
                 let begun = Instant::now();
                 self.find_uncommitted(begun + ROUND_TIMEOUT).await;
                 pause = (begun.elapsed() * INTERVAL_FACTOR).clamp(INTERVAL, LONG);

@@ -11,7 +11,7 @@ use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::offsets::consumer;
 use broker_gateway::query::Query;
-use broker_queues::redrive::{LetterId, RedriveCounts, RedriveError, RedriveRequest, position_group};
+use broker_queues::redrive::{LetterId, RedriveError, RedriveRequest, position_group};
 use manager_metadata::access::{Operation, Resource};
 use tokio::time::Instant;
 
@@ -62,26 +62,14 @@ pub(crate) async fn redrive(
         refusal(error)
     };
 
-    if !ids.is_empty() {
-        let mailbox = gateway.queues.mailbox(group, &topic).await.map_err(refusal)?;
-        gateway.check(&principal, Operation::Read, Resource::Topic(mailbox.dead_letter_topic()))?;
-        let jobs = mailbox.find_failed(&ids, Some(Instant::now() + SEARCH_WITHIN)).await.map_err(refusal)?;
-
-        let mut counts = RedriveCounts::default();
-        return match gateway.queues.redrive_jobs(wanted, &jobs, &mut counts).await {
-            Ok(()) => Ok(json(StatusCode::OK, &counts)),
-            Err(error) if counts.redriven > 0 || matches!(error, RedriveError::Client(_)) => {
-                let why = format!(
-                    "some jobs may have been sent, so list the failed jobs again: {}",
-                    refused(error).message
-                );
-                Err(HttpError::new(StatusCode::GATEWAY_TIMEOUT, why))
-            }
-            Err(error) => Err(refused(error)),
-        };
-    }
-
-    let mut redrive = gateway.queues.plan_redrive(wanted).await.map_err(refused)?;
+    let (planned, most, remedy) = if ids.is_empty() {
+        (gateway.queues.plan_redrive(wanted).await, most, "and the next request continues the redrive")
+    } else {
+        let planned =
+            gateway.queues.plan_redrive_of(wanted, &ids, Some(Instant::now() + SEARCH_WITHIN)).await;
+        (planned, u64::MAX, "so list the failed jobs again")
+    };
+    let mut redrive = planned.map_err(refused)?;
     gateway.check(&principal, Operation::Read, Resource::Topic(redrive.dead_letter_topic()))?;
     let deadline = Instant::now() + STEPS_WITHIN;
     while Instant::now() < deadline {
@@ -89,9 +77,7 @@ pub(crate) async fn redrive(
             Ok(true) => {}
             Ok(false) => break,
             Err(error) if redrive.may_have_sent() => {
-                let why = format!(
-                    "some jobs may have been sent, and the next request continues the redrive: {error}"
-                );
+                let why = format!("some jobs may have been sent, {remedy}: {error}");
                 return Err(HttpError::new(StatusCode::GATEWAY_TIMEOUT, why));
             }
             Err(error) => return Err(refusal(error)),

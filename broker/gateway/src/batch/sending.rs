@@ -34,7 +34,8 @@ pub(super) struct Placed {
     pub(super) naming: Option<Naming>,
 }
 
-/// The messages of one record batch. Either all have ids, which differ, or none has. A replacement is alone.
+/// The messages of one record batch. Either all have ids, which differ, or none has. The same goes for
+/// `replace`.
 #[derive(Default)]
 struct Packed {
     indexes: Vec<usize>,
@@ -47,7 +48,7 @@ impl Packed {
     fn has_room(&self, message: &Placed, room: usize) -> bool {
         let is_alike = match &message.naming {
             Some(new) => {
-                let can_share = |known: &Naming| known.id != new.id && !known.replaces && !new.replaces;
+                let can_share = |known: &Naming| known.id != new.id && known.replaces == new.replaces;
                 (1..NAMED_RECORDS_MAX).contains(&self.namings.len()) && self.namings.iter().all(can_share)
             }
             None => self.namings.is_empty(),
@@ -60,6 +61,17 @@ impl Packed {
         self.indexes.push(index);
         self.records.push(record);
         self.namings.extend(naming);
+    }
+
+    /// Removes the later half of several replacements.
+    fn split_replacements(&mut self) -> Option<Self> {
+        let half = self.namings.len() / 2;
+        (half > 0 && self.namings[0].replaces).then(|| Self {
+            indexes: self.indexes.split_off(half),
+            records: self.records.split_off(half),
+            namings: self.namings.split_off(half),
+            size: 0,
+        })
     }
 
     async fn append(
@@ -117,13 +129,14 @@ async fn send_in_order(
     gateway: &Gateway,
     topic: &str,
     partition: i32,
-    batches: Vec<Packed>,
+    mut batches: Vec<Packed>,
     deadline: Instant,
 ) -> Vec<(usize, Outcome)> {
     let mut outcomes = Vec::new();
     let mut has_failed = false;
 
-    for batch in batches {
+    batches.reverse();
+    while let Some(mut batch) = batches.pop() {
         let stored = if has_failed {
             let why = "the message was not sent, because an earlier message for its partition failed";
             Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why))
@@ -134,6 +147,14 @@ async fn send_in_order(
         } else {
             batch.append(gateway, topic, partition).await.map_err(without_position)
         };
+
+        // A leader refuses all replacements of a batch because of one running job, and below feature level 15.
+        if stored.as_ref().is_err_and(|error| error.status.is_client_error())
+            && let Some(later) = batch.split_replacements()
+        {
+            batches.extend([later, batch]);
+            continue;
+        }
         has_failed = !stored.as_ref().is_ok_and(|all| all.iter().all(Result::is_ok));
 
         for (position, index) in batch.indexes.into_iter().enumerate() {

@@ -10,11 +10,12 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use broker_core::protocol::extensions::{CUT_STATUS, FIND_ID, KEEP_BYTES, LINK_STATE, Tags};
+use broker_core::protocol::extensions::{CUT_STATUS, FIND_ID, FIND_LETTERS, KEEP_BYTES, LINK_STATE, Tags};
 use broker_core::record::{Isolation, LeaderEpoch, Located, Offset};
 use broker_core::search::{Search, first_batch};
 use broker_core::service::start_keeping;
 use broker_core::service::{Backend, PartitionError, PartitionView, TopicKey};
+use bytes::Bytes;
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
@@ -124,11 +125,10 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         for partition in &topic.partitions {
             let count = searches.entry(partition.partition_index).or_default();
             *count += 1;
-            // A deduplication id is content of a record.
-            let allowed = match FIND_ID.request_in(&partition.unknown_tagged_fields) {
-                Some(_) => call.authorizer().topic(Operation::Read, &topic.name),
-                None => allowed,
-            };
+            // Deduplication ids and the headers of dead letters are content of records.
+            let tags = &partition.unknown_tagged_fields;
+            let reads = FIND_ID.is_in(tags) || FIND_LETTERS.is_in(tags);
+            let allowed = if reads { call.authorizer().topic(Operation::Read, &topic.name) } else { allowed };
             let admission = match allowed {
                 Ok(()) if *count > SEARCHES_MAX => Err(ResponseError::InvalidRequest),
                 Ok(()) => Wanted::from_tag(partition)
@@ -162,7 +162,12 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
                 Err(error) => Err(error),
             };
 
-            let tags = if found.is_ok() { extensions(&call, &topic.name, partition) } else { Tags::new() };
+            let mut tags =
+                if found.is_ok() { extensions(&call, &topic.name, partition) } else { Tags::new() };
+            // An answer may take a long read, so a request gets only one.
+            if found.is_ok() && request.topics.len() == 1 && topic.partitions.len() == 1 {
+                tags.extend(find_letters(call.context, &topic.name, partition).await);
+            }
             partitions.push(response(partition, found, version).with_unknown_tagged_fields(tags));
         }
         topics.push(
@@ -194,6 +199,20 @@ fn extensions(call: &Call<'_>, topic: &str, requested: &ListOffsetsPartition) ->
         tags.extend([CUT_STATUS.response(&status)]);
     }
     tags
+}
+
+async fn find_letters(
+    context: &ServerContext,
+    topic: &str,
+    requested: &ListOffsetsPartition,
+) -> Option<(i32, Bytes)> {
+    let query = FIND_LETTERS.request_in(&requested.unknown_tagged_fields)?;
+    let (id, _) = context.backend.topic_id(topic)?;
+    let number = requested.partition_index;
+    let partition = context.backend.partition(TopicKey::Id(id), number).ok()?;
+
+    let found = context.letters.find((id, number), &*partition, &context.decompressing, &query).await;
+    Some(FIND_LETTERS.response(&found))
 }
 
 /// Confirms that this broker still leads each partition: see [`Partitions::confirm_leader`]. The confirmations run together,

@@ -2,7 +2,7 @@
 //! is committed.
 
 use broker_core::protocol::extensions::{
-    END_LOCKS, INSTALL_STATE, LOCK_OWNER, MAKE_DUE, PURGE, RENEWAL_FORBIDDEN,
+    CHANGE_JOBS, END_LOCKS, INSTALL_STATE, InvalidValue, LOCK_OWNER, MAKE_DUE, PURGE, RENEWAL_FORBIDDEN,
 };
 use bytes::Bytes;
 use kafka_protocol::messages::share_acknowledge_response::{
@@ -74,12 +74,18 @@ async fn acknowledge(
         return Ok(counted(MAKE_DUE.response(&consumer.open_only(call, &named)?.make_due(&jobs).await?)));
     }
 
-    if let Some((offsets, end)) = END_LOCKS.checked_request_in(tags).map_err(invalid_selection)? {
-        if call.backend().feature_level() < FeatureLevel::SAFE_QUEUES {
-            return Err(Failure::invalid(
-                "ending the lock of a running job needs feature level 15: upgrade all managers and brokers",
-            ));
+    if let Some(change) = CHANGE_JOBS.checked_request_in(tags).map_err(invalid_selection)? {
+        if !change.is_valid() {
+            return Err(invalid_selection(InvalidValue));
         }
+        if change.includes_running {
+            check_may_end_locks(call)?;
+        }
+        return Ok(counted(CHANGE_JOBS.response(&consumer.open_only(call, &named)?.change(&change).await?)));
+    }
+
+    if let Some((offsets, end)) = END_LOCKS.checked_request_in(tags).map_err(invalid_selection)? {
+        check_may_end_locks(call)?;
         return Ok(counted(
             END_LOCKS.response(&consumer.open_only(call, &named)?.end_locks(offsets, end).await?),
         ));
@@ -132,7 +138,16 @@ async fn acknowledge(
     Ok(Extended { base, added: lock_timeout_ms(call, &consumer).to_be_bytes() })
 }
 
-/// The response to an operator's request that has changed this many records.
+fn check_may_end_locks(call: &Call<'_>) -> Result<(), Failure> {
+    let why = "ending the lock of a running job needs feature level 15: upgrade all managers and brokers";
+    if call.backend().feature_level() < FeatureLevel::SAFE_QUEUES {
+        Err(Failure::invalid(why))
+    } else {
+        Ok(())
+    }
+}
+
+/// The response to an operator's request, which says how many or which records it has changed.
 fn counted(records: (i32, Bytes)) -> Extended<ShareAcknowledgeResponse> {
     Extended {
         base: ShareAcknowledgeResponse::default().with_unknown_tagged_fields([records].into()),

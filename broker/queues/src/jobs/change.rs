@@ -1,15 +1,13 @@
 //! Cancels the unfinished jobs of a share group, makes them due, or ends their locks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
 use broker_core::protocol::extensions::{Codec, END_LOCKS, Extension, MAKE_DUE, PURGE};
 use broker_core::record::Offset;
-use broker_core::service::share::{CANCEL_TYPE, JOB_IS_RUNNING, JobState, LockEnd, Purge, Remarks};
+use broker_core::service::share::{JOB_IS_RUNNING, JobState, LockEnd, Purge};
 use broker_core::share::DelayedJobs;
-use futures_util::future::join_all;
-use kafka_protocol::ResponseError;
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -18,8 +16,6 @@ use super::list::{Job, JobSearch, Scan};
 use crate::error::QueueError;
 use crate::id::JobId;
 
-/// How many cancellations are in flight together, so that they share a commit.
-const CANCELS_AT_ONCE: usize = 16;
 /// How long a refusal may search the dead letters for its cause.
 const EXPLAIN_WITHIN: Duration = Duration::from_secs(1);
 const JOB_HAS_FAILED: &str = "the job has failed, so redrive it";
@@ -86,21 +82,6 @@ pub enum WaitCause {
     Transaction,
 }
 
-impl Changed {
-    fn add(&mut self, job: JobId, outcome: Result<(), QueueError>) {
-        match outcome {
-            Ok(()) => self.done.push(job),
-            Err(error) => self.refused.push((job, error)),
-        }
-    }
-
-    fn sorted(mut self) -> Self {
-        self.done.sort_unstable();
-        self.refused.sort_by_key(|(job, _)| *job);
-        self
-    }
-}
-
 impl Jobs {
     /// Finishes jobs that are held, or wait for a worker or for their time, so that they never run. A job that is
     /// finished, or keeps running, is refused with [`QueueError::Conflict`].
@@ -109,27 +90,7 @@ impl Jobs {
     /// If the group does not read the topic.
     pub async fn cancel(&self, jobs: &[JobId], running: IfRunning) -> Result<Changed, QueueError> {
         self.check_group().await?;
-
-        // Later jobs go first, because cancelling the first job of a key lets a worker take the next one.
-        let mut changed = Changed::default();
-        for &job in BTreeSet::from_iter(jobs).into_iter().rev() {
-            changed.add(job, self.cancel_job(job, running).await);
-        }
-        Ok(changed.sorted())
-    }
-
-    /// Like [`Jobs::cancel`], but faster. Use it for held jobs, which all have different keys.
-    pub(crate) async fn discard_held(&self, jobs: &[JobId]) -> Result<Changed, QueueError> {
-        let mut changed = Changed::default();
-        if jobs.is_empty() {
-            return Ok(changed);
-        }
-
-        self.check_group().await?;
-        for some in jobs.chunks(CANCELS_AT_ONCE) {
-            self.cancel_together(some, IfRunning::Keep, &mut changed).await;
-        }
-        Ok(changed)
+        Ok(self.change(jobs, LockEnd::Cancel, running, None).await.0)
     }
 
     /// Cancels all unfinished jobs with a key, the latest first. Also returns whether `deadline` has left some.
@@ -155,24 +116,7 @@ impl Jobs {
             return Err(QueueError::Conflict(why.to_owned()));
         }
 
-        // The first job of each partition goes last and alone, so that it blocks the others until they are cancelled.
-        let partitions = jobs.chunk_by(|one, next| one.partition == next.partition);
-        let steps = partitions.flat_map(|jobs| jobs[1..].rchunks(CANCELS_AT_ONCE).chain([&jobs[..1]]));
-        let steps: Vec<_> = steps.collect();
-
-        let mut changed = Changed::default();
-        for (taken, some) in steps.into_iter().enumerate() {
-            if taken > 0 && deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                return Ok((changed.sorted(), true));
-            }
-            self.cancel_together(some, running, &mut changed).await;
-
-            // Without a leader, each further step would wait as long.
-            if changed.refused.last().is_some_and(|(_, error)| !matches!(error, QueueError::Conflict(_))) {
-                break;
-            }
-        }
-        Ok((changed.sorted(), false))
+        Ok(self.change(&jobs, LockEnd::Cancel, running, deadline).await)
     }
 
     /// Makes these delayed or held jobs due now. A job that is already due counts as done. Also returns the jobs among
@@ -187,12 +131,44 @@ impl Jobs {
     ) -> Result<(Changed, Vec<NotReady>), QueueError> {
         self.check_group().await?;
 
-        let mut changed = Changed::default();
+        let (Changed { done: made_due, refused }, _) = self.change(jobs, LockEnd::Retry, running, None).await;
+        let (left, refused): (Vec<_>, _) =
+            refused.into_iter().partition(|(_, error)| matches!(error, QueueError::Conflict(_)));
+        let ids: BTreeSet<_> = made_due.iter().copied().chain(left.into_iter().map(|(id, _)| id)).collect();
+        let unfinished = self.unfinished_among(&ids).await?;
+
+        let mut changed = Changed { done: Vec::new(), refused };
         let mut not_ready = Vec::new();
-        for &id in BTreeSet::from_iter(jobs) {
-            let outcome = self.retry_job(id, running).await;
-            changed.add(id, outcome.map(|cause| not_ready.extend(cause.map(|cause| NotReady { id, cause }))));
+        let mut causes = BTreeMap::new();
+        for id in ids {
+            match unfinished.get(&id) {
+                Some(job) if matches!(job.state, JobState::Waiting | JobState::Blocked) => {
+                    // Many jobs wait for the same thing, and finding its state takes a request.
+                    let alike = (
+                        id.partition,
+                        job.state.as_str(),
+                        job.blocked_by,
+                        job.behind_transaction,
+                        job.is_unread,
+                    );
+                    let cause = match causes.get(&alike) {
+                        Some(cause) => *cause,
+                        None => self.wait_cause(job).await?,
+                    };
+                    causes.insert(alike, cause);
+
+                    not_ready.extend(cause.map(|cause| NotReady { id, cause }));
+                    changed.done.push(id);
+                }
+                _ if made_due.binary_search(&id).is_ok() => changed.done.push(id),
+                job => {
+                    let why = self.why_not_retried(id, job, running).await;
+                    changed.refused.push((id, QueueError::Conflict(format!("cannot retry job {id}: {why}"))));
+                }
+            }
         }
+
+        changed.refused.sort_by_key(|(id, _)| *id);
         Ok((changed, not_ready))
     }
 
@@ -223,81 +199,18 @@ impl Jobs {
         self.change_all("purge", &PURGE, &scope).await
     }
 
-    async fn cancel_together(&self, jobs: &[JobId], running: IfRunning, changed: &mut Changed) {
-        let cancels: Vec<_> = jobs.iter().map(|job| self.cancel_job(*job, running)).collect();
-        for (job, outcome) in jobs.iter().zip(join_all(cancels).await) {
-            changed.add(*job, outcome);
-        }
-    }
-
-    async fn cancel_job(&self, job: JobId, running: IfRunning) -> Result<(), QueueError> {
-        self.check_partition(job)?;
-
-        let outcome = self.cancel_idle(job).await;
-        if running == IfRunning::Keep || !matches!(outcome, Err(QueueError::Conflict(_))) {
-            return outcome;
-        }
-        if self.end_lock(job, LockEnd::Cancel).await? {
-            return Ok(());
-        }
-
-        // The lock may have ended by itself meanwhile.
-        self.cancel_idle(job).await
-    }
-
-    /// Returns whether the job was running.
-    async fn end_lock(&self, job: JobId, end: LockEnd) -> Result<bool, QueueError> {
-        let offset = Offset::new(job.offset);
-
-        Ok(self.count_changes(job.partition, &END_LOCKS, &(offset..offset.plus(1), end)).await? > 0)
-    }
-
-    async fn cancel_idle(&self, job: JobId) -> Result<(), QueueError> {
-        let answer = self
-            .topic
-            .acknowledge_for(&self.group, job.partition, job.offset, CANCEL_TYPE, &Remarks::default())
-            .await;
-        match answer.outcome {
-            Ok(()) => Ok(()),
-            Err(error) if answer.is_in_doubt => Err(QueueError::Unknown(format!(
-                "job {job} may or may not have been cancelled, so list the jobs again: {error}"
-            ))),
-            Err(error) if error.code() == Some(ResponseError::InvalidRecordState) => {
-                // The leader names the job by its offset alone.
-                let why = error.to_string().replace(&format!("offset {}", job.offset), &format!("job {job}"));
-                Err(QueueError::Conflict(why))
-            }
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    async fn retry_job(&self, id: JobId, running: IfRunning) -> Result<Option<WaitCause>, QueueError> {
-        self.check_partition(id)?;
-
-        let offset = Offset::new(id.offset);
-        let jobs = DelayedJobs { offsets: offset..offset.plus(1), includes_scheduled: true };
-        let is_unlocked = running == IfRunning::EndLock && self.end_lock(id, LockEnd::Retry).await?;
-        let is_changed = is_unlocked || self.count_changes(id.partition, &MAKE_DUE, &jobs).await? > 0;
-
-        let job = self.unfinished_job(id).await?.map(|(job, _)| job);
-        let why = match job.as_ref().map(|job| (job, job.state)) {
-            Some((job, JobState::Waiting | JobState::Blocked)) => {
-                return self.wait_cause(job).await;
-            }
-            _ if is_changed => return Ok(None),
-            Some((_, JobState::Running)) if running == IfRunning::EndLock => "the job has just started again",
-            Some((_, JobState::Running)) => JOB_IS_RUNNING,
-            Some((_, JobState::Retrying | JobState::Held)) => "the job has just failed again",
-            Some((job, _)) if job.behind_transaction => {
-                "the queue cannot read the job until an open transaction ends"
-            }
-            Some((_, JobState::Scheduled)) => {
+    async fn why_not_retried(&self, id: JobId, job: Option<&Job>, running: IfRunning) -> &'static str {
+        let Some(job) = job else { return Box::pin(self.why_gone(id)).await };
+        match job.state {
+            JobState::Running if running == IfRunning::EndLock => "the job has just started again",
+            JobState::Running => JOB_IS_RUNNING,
+            JobState::Retrying | JobState::Held => "the job has just failed again",
+            _ if job.behind_transaction => "the queue cannot read the job until an open transaction ends",
+            JobState::Scheduled => {
                 "the queue has not read the job yet, because too many earlier jobs are unfinished"
             }
-            Some((_, JobState::Failing)) => JOB_HAS_FAILED,
-            _ => Box::pin(self.why_gone(id)).await,
-        };
-        Err(QueueError::Conflict(format!("cannot retry job {id}: {why}")))
+            _ => JOB_HAS_FAILED,
+        }
     }
 
     /// Why a job is not among the unfinished jobs.
@@ -367,7 +280,7 @@ impl Jobs {
         change: &Extension<C, u64>,
         value: &C::Value,
     ) -> Result<u64, QueueError> {
-        let jobs = self.topic.change_jobs(&self.group, partition, change, value).await?;
+        let jobs = self.topic.change_jobs(&self.group, partition, change, value).await.outcome?;
 
         let why = "the partition's leader does not support this request: upgrade all brokers";
         jobs.ok_or_else(|| QueueError::Conflict(why.to_owned()))

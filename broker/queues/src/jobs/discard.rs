@@ -1,21 +1,19 @@
 //! Discards failed jobs. Such a job is either held, and so still in its queue, or has a dead letter.
 
+use broker_core::service::share::LockEnd;
 use tokio::time::Instant;
 
 use super::Jobs;
-use super::change::Changed;
+use super::change::{Changed, IfRunning};
 use crate::error::QueueError;
 use crate::id::JobId;
 use crate::queue::attempts::Attempts;
-use crate::redrive::{Awaiting, FailedById, LetterDiscard, LetterId, RedriveError};
+use crate::redrive::{Awaiting, LetterDiscard, LetterId, RedriveError};
 
 /// The failed jobs that [`Jobs::plan_discard`] has selected. Jobs that fail later are not among them.
 pub struct Discard<'a> {
     jobs: &'a Jobs,
     held: Vec<JobId>,
-    /// The topic that was searched for ids.
-    pub dead_letter_topic: Option<String>,
-    by_id: FailedById,
     letters: Option<LetterDiscard>,
 }
 
@@ -31,30 +29,23 @@ impl Jobs {
         letter: Option<LetterId>,
         deadline: Option<Instant>,
     ) -> Result<Discard<'_>, QueueError> {
-        let topic = self.topic.name();
-        let (mut held, others) = self.split_held(ids).await?;
-        let mut by_id = FailedById::default();
-        let mut letters = None;
-        let mut dead_letter_topic = None;
+        let is_all = ids.is_empty() && letter.is_none();
+        let (held, others) =
+            if is_all { (self.held().await?, Vec::new()) } else { self.split_held(ids).await? };
+        if !ids.is_empty() && others.is_empty() {
+            return Ok(Discard { jobs: self, held, letters: None });
+        }
 
-        if !others.is_empty() {
-            let mailbox = self.queues.mailbox(&self.group, topic).await?;
-            by_id = mailbox.find_failed(&others, deadline).await?;
-            dead_letter_topic = Some(mailbox.dead_letter_topic().to_owned());
-        } else if ids.is_empty() {
-            if letter.is_none() {
-                held = self.held().await?;
-            }
-            letters = match self.queues.plan_discard(&self.group, topic, letter).await {
+        let letters =
+            match self.queues.plan_discard(&self.group, self.topic.name(), &others, letter, deadline).await {
                 Err(RedriveError::NoDeadLetters { .. })
-                    if letter.is_none() && (!held.is_empty() || self.never_fail().await) =>
+                    if is_all && (!held.is_empty() || self.never_fail().await) =>
                 {
                     None
                 }
                 planned => Some(planned?),
             };
-        }
-        Ok(Discard { jobs: self, held, dead_letter_topic, by_id, letters })
+        Ok(Discard { jobs: self, held, letters })
     }
 
     /// Whether the queue has unlimited attempts, and so needs no dead-letter topic.
@@ -67,13 +58,15 @@ impl Jobs {
 }
 
 impl Discard<'_> {
+    /// The topic that was searched, unless only held jobs are selected.
+    pub fn dead_letter_topic(&self) -> Option<&str> {
+        self.letters.as_ref().map(LetterDiscard::dead_letter_topic)
+    }
+
     /// How many jobs are selected.
     pub fn jobs(&self) -> Awaiting {
         let letters = self.letters.as_ref().map_or(Awaiting::NONE, LetterDiscard::jobs);
-        Awaiting {
-            letters: letters.letters + (self.held.len() + self.by_id.letters().len()) as u64,
-            ..letters
-        }
+        Awaiting { letters: letters.letters + self.held.len() as u64, ..letters }
     }
 
     /// Discards the jobs. Returns their number, and what has become of each held job.
@@ -82,13 +75,11 @@ impl Discard<'_> {
     /// If the dead letters cannot be marked as discarded.
     pub async fn commit(self) -> Result<(Awaiting, Changed), QueueError> {
         let selected = self.jobs();
-        let Jobs { queues, group, topic } = self.jobs;
         if let Some(letters) = self.letters {
             letters.commit().await?;
         }
-        queues.discard_letters(group, topic.name(), &self.by_id.with_repeats()).await?;
 
-        let held = self.jobs.discard_held(&self.held).await?;
+        let (held, _) = self.jobs.change(&self.held, LockEnd::Cancel, IfRunning::Keep, None).await;
         Ok((Awaiting { letters: selected.letters - held.refused.len() as u64, ..selected }, held))
     }
 }

@@ -2,6 +2,7 @@
 //! dead letter, so a retry makes it due, and a cancellation discards it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use broker_core::service::share::JobState;
 use kafka_protocol::ResponseError;
@@ -14,26 +15,32 @@ use crate::id::JobId;
 impl Jobs {
     /// The ids of all held jobs, sorted. `share.partition.max.backoff.records` limits their number.
     pub(crate) async fn held(&self) -> Result<Vec<JobId>, QueueError> {
-        let wanted = JobSearch::in_state(JobState::Held);
+        let mut held = Vec::new();
+        for partition in self.topic.partitions() {
+            held.extend(self.held_in(partition, 0..i64::MAX).await?);
+        }
+        Ok(held)
+    }
+
+    async fn held_in(&self, partition: i32, offsets: Range<i64>) -> Result<Vec<JobId>, QueueError> {
+        let wanted = JobSearch { offsets, ..JobSearch::in_state(JobState::Held) };
+        let id = |offset| JobId { partition, offset };
         let mut held = Vec::new();
 
-        for partition in self.topic.partitions() {
-            let id = |offset| JobId { partition, offset };
-            let mut from = Some(0);
-            while let Some(offset) = from {
-                let mut known = self.unfinished(id(offset), &wanted.query()).await?;
-                from = continuation(&known);
+        let mut from = Some(wanted.offsets.start);
+        while let Some(offset) = from.filter(|offset| *offset < wanted.offsets.end) {
+            let mut known = self.unfinished(id(offset), &wanted.query()).await?;
+            from = continuation(&known);
 
-                wanted.narrow(&mut known.ranges);
-                held.extend(known.ranges.into_iter().flat_map(|range| range.offsets).map(id));
-            }
+            wanted.narrow(&mut known.ranges);
+            held.extend(known.ranges.into_iter().flat_map(|range| range.offsets).map(id));
         }
         Ok(held)
     }
 
     /// Splits ids into those of held jobs and the others. Both lists are sorted, and contain no id twice.
     pub(crate) async fn split_held(&self, jobs: &[JobId]) -> Result<(Vec<JobId>, Vec<JobId>), QueueError> {
-        let jobs = BTreeSet::from_iter(jobs.iter().copied());
+        let jobs = Vec::from_iter(BTreeSet::from_iter(jobs.iter().copied()));
         if jobs.is_empty() {
             return Ok(Default::default());
         }
@@ -43,16 +50,15 @@ impl Jobs {
             Err(error) if error.code() == Some(ResponseError::GroupIdNotFound) => BTreeMap::new(),
             counts => counts?,
         };
-        let has_held =
-            |job: &JobId| counts.get(&job.partition).copied().flatten().is_some_and(|it| it.held > 0);
 
-        let mut held = Vec::new();
-        let mut others = Vec::new();
-        for job in jobs {
-            let is_held = has_held(&job) && self.is_held(job).await?;
-            if is_held { held.push(job) } else { others.push(job) }
+        let mut held = BTreeSet::new();
+        for some in jobs.chunk_by(|one, next| one.partition == next.partition) {
+            let JobId { partition, offset } = some[0];
+            if counts.get(&partition).copied().flatten().is_some_and(|it| it.held > 0) {
+                held.extend(self.held_in(partition, offset..some[some.len() - 1].offset + 1).await?);
+            }
         }
-        Ok((held, others))
+        Ok(jobs.into_iter().partition(|job| held.contains(job)))
     }
 
     /// Whether a job is held. It takes a single request to the leader.
@@ -60,11 +66,6 @@ impl Jobs {
     /// # Errors
     /// If the partition has no leader, or if the user may not read the group and the topic.
     pub async fn is_held(&self, job: JobId) -> Result<bool, QueueError> {
-        let query = JobSearch::in_state(JobState::Held).query();
-        let known = self.unfinished(job, &query).await?;
-        Ok(known
-            .ranges
-            .first()
-            .is_some_and(|it| it.state == Some(JobState::Held) && it.offsets.contains(&job.offset)))
+        Ok(!self.held_in(job.partition, job.offset..job.offset + 1).await?.is_empty())
     }
 }

@@ -267,7 +267,7 @@ impl Jobs {
     }
 
     /// Reads the records of these ranges, until the scan ends.
-    async fn read_jobs(
+    pub(super) async fn read_jobs(
         &self,
         partition: i32,
         known: &UnfinishedJobs,

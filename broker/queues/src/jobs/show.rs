@@ -1,17 +1,20 @@
 //! Looks up one job by its id, in whatever state it is.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use broker_client::offsets::partitions;
 use broker_core::record::named::identity;
 use broker_core::record::{Content, Isolation};
-use broker_core::service::share::{JobState, UnfinishedJobs};
+use broker_core::service::share::{JobRange, JobState, UnfinishedJobs};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use tokio::time::Instant;
 
 use super::Jobs;
-use super::list::{Job, JobSearch, is_behind_transaction, isolation_at};
+use super::list::{Job, JobSearch, Scan, continuation, is_behind_transaction, isolation_at};
 use crate::error::QueueError;
 use crate::id::JobId;
 use crate::redrive::{RedriveError, read};
@@ -124,6 +127,40 @@ impl Jobs {
     /// The state and the record of a job, unless the job is finished.
     pub(super) async fn unfinished_job(&self, id: JobId) -> Result<Option<(Job, Content)>, QueueError> {
         self.job_among(&self.unfinished_from(id).await?, id).await
+    }
+
+    /// Those of the jobs that are unfinished. Neighbours share the requests.
+    pub(super) async fn unfinished_among(
+        &self,
+        ids: &BTreeSet<JobId>,
+    ) -> Result<BTreeMap<JobId, Job>, QueueError> {
+        let mut jobs = BTreeMap::new();
+        let mut next = ids.first();
+
+        while let Some(&first) = next {
+            let mut known = self.unfinished_from(first).await?;
+            let offset = continuation(&known).unwrap_or(i64::MAX).max(first.offset + 1);
+            let end = JobId { offset, ..first };
+            next = ids.range(end..).next();
+
+            let range_of = |id: &JobId| {
+                let range =
+                    known.ranges.get(known.ranges.partition_point(|it| it.offsets.end <= id.offset))?;
+                range
+                    .offsets
+                    .contains(&id.offset)
+                    .then(|| JobRange { offsets: id.offset..id.offset + 1, ..*range })
+            };
+            known.ranges = ids.range(first..end).filter_map(range_of).collect();
+
+            let visit = |job: Job| {
+                jobs.insert(job.id, job);
+                ControlFlow::Continue(())
+            };
+            let mut scan = Scan { wanted: &JobSearch::default(), deadline: None, visit };
+            let _ = self.read_jobs(first.partition, &known, &mut scan).await?;
+        }
+        Ok(jobs)
     }
 
     /// The state of a key's first job. `None` if there is no such job, or it has just finished.

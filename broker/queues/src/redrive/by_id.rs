@@ -3,15 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_core::record::Content;
-use rangemap::RangeSet;
+use broker_core::share::WantedLetters;
 use tokio::time::Instant;
 
 use super::cursor::Cursor;
-use super::index::OwnerKey;
 use super::letter::{JobSource, Letter};
-use super::list::READ_OFFSETS;
 use super::mailbox::Mailbox;
-use super::{LetterId, RedriveCounts, RedriveError, RedriveRequest};
+use super::{LetterId, Redrive, RedriveError, RedriveRequest};
 use crate::id::JobId;
 use crate::queues::Queues;
 
@@ -57,13 +55,11 @@ impl Mailbox {
 
         // A topic that was created again can have had a different job with the same id.
         let visit = |at, letter: Letter| {
-            if wanted.contains(&letter.job_id())
-                && *first.entry((letter.job_id(), letter.identity(false))).or_insert(at) != at
-            {
+            if *first.entry((letter.job_id(), letter.identity(false))).or_insert(at) != at {
                 repeats.push(at);
             }
         };
-        self.search(Among::Awaiting, Some(&wanted), deadline, visit).await?;
+        self.visit_letters(Among::Awaiting, &wanted, deadline, visit).await?;
 
         let found: BTreeSet<_> = first.keys().map(|(job, _)| *job).collect();
         match wanted.difference(&found).next() {
@@ -86,9 +82,6 @@ impl Mailbox {
     ) -> Result<Option<Fate>, RedriveError> {
         let mut best: Option<Fate> = None;
         let visit = |at: LetterId, letter: Letter| {
-            if letter.job_id() != job {
-                return;
-            }
             let awaits_redrive =
                 !self.slots[&at.partition].cursor.pending(&(at.offset..at.offset + 1)).is_empty();
             let content = match letter.source(record, &self.job_topic_ids) {
@@ -111,68 +104,54 @@ impl Mailbox {
             }
         };
 
-        self.search(Among::All, Some(&[job].into()), deadline, visit).await?;
+        self.visit_letters(Among::All, &[job].into(), deadline, visit).await?;
         Ok(best)
     }
 
     /// The letters that await a redrive, and that no worker of the dead-letter queue has.
     pub(super) async fn idle_letters(&self) -> Result<Vec<LetterId>, RedriveError> {
         let mut letters = Vec::new();
-        self.search(Among::Awaiting, None, None, |at, _| letters.push(at)).await?;
+        for (&partition, slot) in &self.slots {
+            let pending = slot.cursor.pending(&(slot.bounds.start..slot.bounds.end));
+            let mut search = self.search(partition, pending, WantedLetters::Offsets);
 
-        letters.retain(|at| !self.slots[&at.partition].unfinished.is_running(at.offset));
+            while let Some(found) = search.next().await? {
+                let idle = found.offsets.into_iter().flatten().filter(|at| !slot.unfinished.is_running(*at));
+                letters.extend(idle.map(|offset| LetterId { partition, offset }));
+            }
+        }
         Ok(letters)
     }
 
-    /// Visits the letters in their order. With `jobs`, it may skip the letters of other jobs.
-    async fn search(
+    /// Visits the letters of these jobs in their order.
+    async fn visit_letters(
         &self,
         among: Among,
-        jobs: Option<&BTreeSet<JobId>>,
+        jobs: &BTreeSet<JobId>,
         deadline: Option<Instant>,
         mut visit: impl FnMut(LetterId, Letter),
     ) -> Result<(), RedriveError> {
-        let owner = OwnerKey::of(&self.group, self.jobs.name());
+        let wanted = WantedLetters::Jobs(jobs.iter().map(|job| (job.partition, job.offset)).collect());
 
         for (&partition, slot) in &self.slots {
-            let shared = &self.queues.redrives;
-            let index = shared.index(self.letters.name(), self.letters.id(), partition);
-            let key = ((self.letters.name().to_owned(), self.letters.id(), partition), owner);
-
-            let stored = slot.bounds.start..slot.bounds.end;
             let cursor = if among == Among::Awaiting { &slot.cursor } else { &Cursor::default() };
-            let mut rest = RangeSet::from_iter(cursor.pending(&stored));
-            if let Some(jobs) = jobs {
-                shared.with_job_index(&key, |index| {
-                    index.forget_before(stored.start);
-                    index.narrow(&mut rest, jobs);
-                });
-            }
+            let pending = cursor.pending(&(slot.bounds.start..slot.bounds.end));
+            let mut search = self.search(partition, pending, wanted.clone());
 
-            loop {
-                let ranges = Vec::from_iter(rest.iter().cloned());
-                let wanted = index.with(|index| index.candidates(owner, &ranges, READ_OFFSETS));
-                if wanted.is_empty() {
-                    break;
-                }
+            while let Some(found) = search.next().await? {
                 if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                     return Err(RedriveError::SearchTimedOut { topic: self.letters.name().to_owned() });
                 }
 
-                let found = self.read_letters(partition, wanted).await?;
-                if jobs.is_some() {
-                    let read = ranges
-                        .iter()
-                        .map(|range| range.start..range.end.min(found.end))
-                        .filter(|it| !it.is_empty());
-                    let letters = found.letters.iter().map(|it| (it.job_id(), it.content.offset.as_i64()));
-                    shared.extend_job_index(&key, |index| index.add(read.collect(), letters.collect()));
-                }
+                let mut unread: Vec<_> = found.offsets.into_iter().flatten().collect();
+                while !unread.is_empty() {
+                    let read = self.read_letters(partition, unread.clone()).await?;
+                    unread.retain(|offset| *offset >= read.end);
 
-                for letter in found.letters {
-                    visit(LetterId { partition, offset: letter.content.offset.as_i64() }, letter);
+                    for letter in read.letters.into_iter().filter(|letter| jobs.contains(&letter.job_id())) {
+                        visit(LetterId { partition, offset: letter.content.offset.as_i64() }, letter);
+                    }
                 }
-                rest.remove(i64::MIN..found.end);
             }
         }
         Ok(())
@@ -185,46 +164,26 @@ impl FailedById {
         &self.letters
     }
 
-    pub(crate) fn with_repeats(&self) -> Vec<LetterId> {
+    pub(super) fn with_repeats(&self) -> Vec<LetterId> {
         [&self.letters[..], &self.repeats].concat()
     }
 }
 
 impl Queues {
-    /// Sends each of the jobs again, once. `counts` also shows how far a redrive that fails has come.
+    /// Like [`Queues::plan_redrive`] for the failed jobs with these ids. The search for them ends at `deadline`.
     ///
     /// # Errors
-    /// See [`RedriveError`].
-    pub async fn redrive_jobs(
+    /// Also those of [`Mailbox::find_failed`].
+    pub async fn plan_redrive_of(
         &self,
         wanted: RedriveRequest<'_>,
-        jobs: &FailedById,
-        counts: &mut RedriveCounts,
-    ) -> Result<(), RedriveError> {
-        for &letter in &jobs.letters {
-            let mut redrive = self.plan_redrive(RedriveRequest { letter: Some(letter), ..wanted }).await?;
-            while redrive.step(u64::MAX).await? {}
+        jobs: &[JobId],
+        deadline: Option<Instant>,
+    ) -> Result<Redrive, RedriveError> {
+        let mut redrive = self.plan_redrive(RedriveRequest { letter: None, ..wanted }).await?;
+        let failed = redrive.mailbox.find_failed(jobs, deadline).await?;
 
-            counts.running += redrive.counts().running;
-            counts.redriven += redrive.counts().redriven;
-            counts.skipped += redrive.counts().skipped;
-            counts.superseded += redrive.counts().superseded;
-            counts.delay_ms = redrive.counts().delay_ms;
-        }
-
-        counts.skipped += jobs.repeats.len() as u64;
-        self.discard_letters(wanted.group, wanted.topic, &jobs.repeats).await
-    }
-
-    pub(crate) async fn discard_letters(
-        &self,
-        group: &str,
-        topic: &str,
-        letters: &[LetterId],
-    ) -> Result<(), RedriveError> {
-        for &letter in letters {
-            self.plan_discard(group, topic, Some(letter)).await?.commit().await?;
-        }
-        Ok(())
+        redrive.choose(&failed.with_repeats())?;
+        Ok(redrive)
     }
 }

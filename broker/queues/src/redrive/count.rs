@@ -1,31 +1,27 @@
 //! Counts the dead letters that await a redrive.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::time::Duration;
 
-use broker_client::consumer::{Consumer, Fetched};
 use broker_client::offsets::{Bounds, partitions};
 use broker_client::topic::Topic;
 use broker_client::{Error, ErrorKind};
 use broker_core::record::Isolation;
+use broker_core::share::WantedLetters;
 use futures_util::{StreamExt, stream};
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, timeout_at};
 
 use super::cursor::Cursor;
-use super::index::OwnerKey;
-use super::letter::Envelope;
+use super::index::LetterSearch;
 use super::mailbox::{bounds_of, committed_in};
 use super::position_group;
 use super::queued::Unfinished;
-use super::read::PLAIN_BYTES;
-use super::shared::SharedIndex;
 use crate::queues::Queues;
 
 /// How many owners are counted at the same time.
 const OWNERS_AT_ONCE: usize = 16;
-/// How long a command reads the dead letters of a queue to count them.
+/// How long a command waits for the leaders to index a queue's dead letters.
 pub(crate) const READ_WITHIN: Duration = Duration::from_secs(10);
 
 /// A share group and one of its topics.
@@ -44,7 +40,7 @@ pub struct LetterOwner<'a> {
 pub struct Awaiting {
     /// Those that were found.
     pub letters: u64,
-    /// If this is false, there may be more: a broker has not answered, or the time or the memory has not sufficed to read all.
+    /// If this is false, there may be more: a broker has not answered, or has not read all letters in time.
     pub is_complete: bool,
 }
 
@@ -83,8 +79,8 @@ impl std::iter::Sum for Awaiting {
 type Stored = (Topic, BTreeMap<i32, Bounds>);
 
 impl Queues {
-    /// The counts of these owners, in their order. `self` remembers which letters it has read, so a later call reads
-    /// only new letters, and completes a count for which the time has not sufficed.
+    /// The counts of these owners, in their order. The leaders remember which letters they have read, so a later call
+    /// completes a count for which the time has not sufficed.
     pub async fn count_awaiting(
         &self,
         owners: &[LetterOwner<'_>],
@@ -179,7 +175,6 @@ pub(super) async fn count(
     }
 
     let is_queue = until(deadline, queues.is_dead_letter_queue(owner.group, letters.name())).await?;
-    let key = OwnerKey::of(owner.group, owner.topic);
     let mut total = Awaiting::NONE;
     let mut failure = None;
     for (partition, bounds) in bounds.into_iter().filter(|(_, bounds)| bounds.end > 0) {
@@ -192,63 +187,21 @@ pub(super) async fn count(
         }
 
         let pending = cursor.pending(&(0..bounds.end));
-        let index = queues.redrives.index(letters.name(), letters.id(), partition);
-        index.update(|index| index.forget_before(bounds.start));
-
-        if index.with(|index| index.first_unknown(&pending)).is_some() {
-            failure =
-                until(deadline, fill(queues, &index, letters, partition, &pending)).await.err().or(failure);
+        let mut search =
+            LetterSearch::new(queues, owner, (letters, partition), pending, WantedLetters::Count);
+        while let Some(found) = until(deadline, search.next()).await.transpose() {
+            match found {
+                Ok(found) => total.letters += found.count,
+                Err(error) => {
+                    total.is_complete = false;
+                    failure = Some(error);
+                    break;
+                }
+            }
         }
-        total.letters += index.with(|index| index.count(key, &pending));
-        total.is_complete &= index.with(|index| index.first_unknown(&pending)).is_none();
     }
 
     failure.filter(|_| total.known().is_none()).map_or(Ok(total), Err)
-}
-
-/// Reads those of the pending offsets that the index does not know, as long as the index may grow.
-async fn fill(
-    queues: &Queues,
-    index: &SharedIndex,
-    letters: &Topic,
-    partition: i32,
-    pending: &[Range<i64>],
-) -> Result<(), Error> {
-    let _reading = index.reading.lock().await;
-    let mut consumer = Consumer::new(letters.clone(), BTreeMap::new());
-
-    while let Some(unknown) = index.with(|index| index.first_unknown(pending)).filter(|_| index.may_grow()) {
-        consumer.assign([(partition, unknown.start)].into());
-        let fetched = consumer.poll().await?;
-        let end = consumer.positions().get(&partition).copied().unwrap_or(unknown.start);
-
-        let turn = queues.redrives.decompressing.clone().lock_owned().await;
-        let decompressing = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
-            owners_in(&fetched)
-        });
-        let found = decompressing.await.unwrap_or_else(|_| Err(letters.leaderless(partition)))?;
-
-        index.update(|index| {
-            index.add(unknown.start..end, found);
-            true
-        });
-    }
-    Ok(())
-}
-
-/// The owner and the offset of each dead letter.
-fn owners_in(fetched: &[Fetched]) -> Result<Vec<(OwnerKey, u64)>, Error> {
-    let mut owners = Vec::new();
-    for fetched in fetched {
-        let Fetched::Batch(batch) = fetched else { continue };
-        for record in batch.records_within(PLAIN_BYTES)? {
-            let record = record?;
-            let owner = Envelope::of(&record).map(|it| OwnerKey::of(it.group, it.topic));
-            owners.extend(owner.map(|owner| (owner, record.offset.as_i64().unsigned_abs())));
-        }
-    }
-    Ok(owners)
 }
 
 #[cfg(test)]

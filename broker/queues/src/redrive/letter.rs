@@ -8,33 +8,13 @@ use broker_core::record::named::{
     DeduplicationId, ORIGINAL_HEADER, id_of, identity, original_offset, set_identity,
 };
 use broker_core::record::{Content, MAX_BATCH_BYTES};
-use broker_core::share::LETTER_HEADERS;
+use broker_core::share::{Envelope, LETTER_HEADERS};
 use uuid::Uuid;
 
 use crate::id::JobId;
 
 /// The header that counts how often a job was redriven.
 const REDRIVES: &str = "__dlq.redrives";
-
-/// Whose job a dead letter stands for, and where that job was.
-pub(super) struct Envelope<'a> {
-    pub(super) group: &'a str,
-    pub(super) topic: &'a str,
-    partition: i32,
-    offset: i64,
-}
-
-impl<'a> Envelope<'a> {
-    /// `None` if the record is no dead letter.
-    pub(super) fn of(record: &'a Content) -> Option<Self> {
-        Some(Self {
-            group: own_header(record, "group")?,
-            topic: own_header(record, "topic")?,
-            partition: own_header(record, "partition")?.parse().ok().filter(|number| *number >= 0)?,
-            offset: own_header(record, "offset")?.parse().ok()?,
-        })
-    }
-}
 
 /// A dead letter of the group and the topic that are redriven.
 #[derive(Debug)]

@@ -2,12 +2,12 @@
 
 use broker_client::Error;
 use broker_core::record::Content;
+use broker_core::share::WantedLetters;
 use bytes::Bytes;
 use serde::Serialize;
 use tokio::time::Instant;
 
 use super::LetterId;
-use super::index::OwnerKey;
 use super::letter::{JobSource, Letter};
 use super::mailbox::Mailbox;
 use crate::id::JobId;
@@ -110,17 +110,21 @@ impl Mailbox {
     /// # Errors
     /// If a topic cannot be read.
     pub async fn list(&self, from: LetterId, most: usize, deadline: Instant) -> Result<FailedJobs, Error> {
-        let owner = OwnerKey::of(&self.group, self.jobs.name());
         let mut dead_letters = Vec::new();
         let mut has_read = false;
 
         for (&partition, slot) in self.slots.range(from.partition..) {
-            let index = self.queues.redrives.index(self.letters.name(), self.letters.id(), partition);
             let mut offset = if partition == from.partition { from.offset } else { 0 };
             loop {
                 let pending = slot.cursor.pending(&(offset..slot.bounds.end));
-                let wanted = index.with(|index| index.candidates(owner, &pending, READ_OFFSETS));
-                let Some(&first) = wanted.first() else { break };
+                let Some(own) = self.search(partition, pending, WantedLetters::Offsets).next().await? else {
+                    break;
+                };
+                let wanted: Vec<_> = own.offsets.into_iter().flatten().take(READ_OFFSETS).collect();
+                let Some(&first) = wanted.first() else {
+                    offset = own.end;
+                    continue;
+                };
                 if dead_letters.len() >= most || has_read && Instant::now() >= deadline {
                     return Ok(FailedJobs {
                         dead_letters,

@@ -17,8 +17,8 @@ use uuid::Uuid;
 use super::cursor::Cursor;
 use super::letter::{JobSource, Letter};
 use super::queued::Unfinished;
-use super::read::read;
-use super::{RedriveError, check_names, position_group};
+use super::read::{KEPT_BYTES, read};
+use super::{LetterOwner, RedriveError, check_names, position_group};
 use crate::jobs::Jobs;
 use crate::queues::Queues;
 use crate::values::value;
@@ -138,7 +138,8 @@ pub(super) struct Originals<'a> {
 
 impl Originals<'_> {
     pub(super) fn source_of(&self, letter: &Letter) -> JobSource<'_> {
-        letter.source(self.records.iter().find(|it| it.offset.as_i64() == letter.offset), self.topic_ids)
+        let found = self.records.binary_search_by_key(&letter.offset, |record| record.offset.as_i64());
+        letter.source(found.ok().map(|at| &self.records[at]), self.topic_ids)
     }
 }
 
@@ -146,6 +147,10 @@ impl Mailbox {
     /// The topic that has the letters.
     pub fn dead_letter_topic(&self) -> &str {
         self.letters.name()
+    }
+
+    pub(super) fn owner(&self) -> LetterOwner<'_> {
+        LetterOwner { group: &self.group, topic: self.jobs.name(), dead_letter_topic: self.letters.name() }
     }
 
     /// The letters as jobs of their own queue, if `is_queue`.
@@ -161,6 +166,23 @@ impl Mailbox {
         let letters: Vec<_> =
             records.into_iter().filter_map(|it| Letter::of(it, &self.group, self.jobs.name())).collect();
         Ok(Sorted { others: (all - letters.len()) as u64, letters, end })
+    }
+
+    /// The same with further fetches, for as many of the offsets as fit into the memory of one read.
+    pub(super) async fn read_many(&self, partition: i32, mut offsets: &[i64]) -> Result<Sorted, Error> {
+        let mut all = Sorted { letters: Vec::new(), others: 0, end: 0 };
+        let mut bytes = 0;
+
+        while !offsets.is_empty() && bytes < KEPT_BYTES {
+            let Sorted { letters, others, end } = self.read_letters(partition, offsets.to_vec()).await?;
+            offsets = &offsets[offsets.partition_point(|offset| *offset < end)..];
+
+            bytes += letters.iter().map(|letter| letter.content.size()).sum::<usize>();
+            all.letters.extend(letters);
+            all.others += others;
+            all.end = end;
+        }
+        Ok(all)
     }
 
     /// Reads the originals of the first letters, which are sorted by their jobs. Removes these letters, and returns them.

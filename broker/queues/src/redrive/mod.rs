@@ -3,14 +3,15 @@
 //! A redrive reads the dead-letter topic as the consumer group `GROUP.redrive.TOPIC`, appends a copy of each job, and then commits.
 //! So a job may come twice, but is never lost. A dead letter *awaits a redrive* until that group has passed it.
 //!
-//! - `letter`: which job a letter stands for. `cursor`: which letters are done. `index`: whose letters are where. No I/O.
+//! - `letter`: which job a letter stands for. `cursor`: which letters are done. No I/O.
 //! - `mailbox`: finds the topics and the cursors of a group. `read`: reads letters and their originals.
+//! - `index`: asks the leaders whose letters are where.
 //! - `plan`: refuses a redrive that would do harm. `steps`, `outbox`, `named`, `commit`: send and commit.
 //! - `discard`: commits without sending.
 //! - `count`, `list`: the letters that await a redrive.
-//! - `by_id`: finds, redrives and discards the letters of jobs with given ids. `job_index`: where those letters are.
+//! - `by_id`: finds, redrives and discards the letters of jobs with given ids.
 //! - `queued`: replaces the position if the dead-letter topic is itself a queue.
-//! - `shared`: what the clones of [`Queues`](crate::Queues) keep between calls.
+//! - `shared`: the locks that the clones of [`Queues`](crate::Queues) share.
 
 mod by_id;
 mod commit;
@@ -18,7 +19,6 @@ mod count;
 mod cursor;
 mod discard;
 mod index;
-mod job_index;
 mod letter;
 mod list;
 mod mailbox;
@@ -153,7 +153,7 @@ pub enum RedriveError {
         "job {job} is held, so it has no dead letter and is still in its place in the queue: retry the job instead"
     )]
     JobHeld { job: JobId },
-    #[error("the dead-letter topic '{topic}' is too large to be searched in time: use the command line")]
+    #[error("the dead-letter topic '{topic}' was not searched in time: try again, or use the command line")]
     SearchTimedOut { topic: String },
     #[error(
         "a worker of the dead-letter queue '{queue}' has the dead letter at {letter}: try again when its lock has ended"

@@ -1,5 +1,7 @@
 //! Prepares a redrive, and refuses one that would do harm. It changes nothing.
 
+use std::collections::BTreeMap;
+
 use broker_client::IfAbsent;
 use broker_client::admin::Detail;
 use broker_client::groups::{GroupOffsets, GroupSummary};
@@ -37,7 +39,7 @@ impl Queues {
             return Err(RedriveError::Circular { topic: target.to_owned() });
         }
         if let Some(letter) = wanted.letter {
-            check_awaits(&mailbox, letter).await?;
+            check_exists(&mailbox, letter).await?;
         }
 
         let (mut outbox, delay_ms) = self.outbox(target).await?;
@@ -47,7 +49,10 @@ impl Queues {
             self.check_only_reader(group, topic).await?;
         }
         outbox.is_ordered = outbox.partitions() > 1 && self.may_be_ordered(wanted).await?;
-        Ok(Redrive::new(wanted, mailbox, outbox, delay_ms, turn))
+
+        let mut redrive = Redrive::new(wanted, mailbox, outbox, delay_ms, turn);
+        wanted.letter.map_or(Ok(()), |letter| redrive.choose(&[letter]))?;
+        Ok(redrive)
     }
 
     /// Whether every replica can tell a replacement from another job that reuses an id.
@@ -114,28 +119,42 @@ impl Queues {
     }
 }
 
-/// Checks that a single letter awaits a redrive, and that the position can record it.
-pub(super) async fn check_awaits(mailbox: &Mailbox, letter: LetterId) -> Result<(), RedriveError> {
+/// Checks that a record is a letter of the mailbox.
+pub(super) async fn check_exists(mailbox: &Mailbox, letter: LetterId) -> Result<(), RedriveError> {
     let LetterId { partition, offset } = letter;
-    let absent = || RedriveError::NoSuchLetter { topic: mailbox.dead_letter_topic().to_owned(), letter };
+    let is_stored =
+        mailbox.slots.get(&partition).is_some_and(|it| (it.bounds.start..it.bounds.end).contains(&offset));
 
-    let slot = mailbox.slots.get(&partition).filter(|it| (it.bounds.start..it.bounds.end).contains(&offset));
-    let slot = slot.ok_or_else(absent)?;
-    if mailbox.read_letters(partition, vec![offset]).await?.letters.is_empty() {
-        return Err(absent());
-    }
-    if slot.cursor.pending(&(offset..offset + 1)).is_empty() {
-        return Err(RedriveError::AlreadyRedriven { letter });
-    }
-    if slot.unfinished.is_running(offset) {
-        return Err(RedriveError::LetterRunning { queue: mailbox.dead_letter_topic().to_owned(), letter });
-    }
-    if mailbox.is_queue {
+    if is_stored && !mailbox.read_letters(partition, vec![offset]).await?.letters.is_empty() {
         return Ok(());
     }
+    Err(RedriveError::NoSuchLetter { topic: mailbox.dead_letter_topic().to_owned(), letter })
+}
 
-    let mut after = slot.cursor.clone();
-    after.finish(offset..offset + 1);
-    let too_many = || RedriveError::TooManyGaps { group: mailbox.position_group.clone(), partition };
-    after.position().map(drop).ok_or_else(too_many)
+/// Checks that some letters of the mailbox await a redrive, and that the position can record them.
+pub(super) fn check_awaits(mailbox: &Mailbox, letters: &[LetterId]) -> Result<(), RedriveError> {
+    let topic = || mailbox.dead_letter_topic().to_owned();
+    let mut cursors = BTreeMap::new();
+
+    for &letter in letters {
+        let LetterId { partition, offset } = letter;
+        let slot = mailbox
+            .slots
+            .get(&partition)
+            .ok_or_else(|| RedriveError::NoSuchLetter { topic: topic(), letter })?;
+        if slot.cursor.pending(&(offset..offset + 1)).is_empty() {
+            return Err(RedriveError::AlreadyRedriven { letter });
+        }
+        if slot.unfinished.is_running(offset) {
+            return Err(RedriveError::LetterRunning { queue: topic(), letter });
+        }
+        cursors.entry(partition).or_insert_with(|| slot.cursor.clone()).finish(offset..offset + 1);
+    }
+
+    match cursors.into_iter().find(|(_, cursor)| !mailbox.is_queue && cursor.position().is_none()) {
+        Some((partition, _)) => {
+            Err(RedriveError::TooManyGaps { group: mailbox.position_group.clone(), partition })
+        }
+        None => Ok(()),
+    }
 }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use broker_client::admin::Detail;
 use broker_client::{Error, ErrorKind};
 use broker_core::protocol::ConfigResource;
-use broker_core::service::share::{JobQuery, JobState, Remarks};
+use broker_core::service::share::{JobQuery, JobState, LockEnd, Remarks};
 use kafka_protocol::ResponseError;
 use manager_metadata::configs::table::SHARE_DELIVERY_DELAY_MS;
 use rangemap::RangeSet;
@@ -18,6 +18,7 @@ use super::{LetterId, RedriveError};
 use crate::error::QueueError;
 use crate::id::JobId;
 use crate::jobs::Jobs;
+use crate::jobs::change::IfRunning;
 use crate::queues::Queues;
 use crate::values::{dead_letter_topic, value};
 
@@ -98,7 +99,7 @@ impl Queues {
 pub(super) async fn finish(queue: &Jobs, letters: &[LetterId]) -> Result<(), RedriveError> {
     let jobs: Vec<_> =
         letters.iter().map(|it| JobId { partition: it.partition, offset: it.offset }).collect();
-    let changed = queue.discard_held(&jobs).await.map_err(as_error)?;
+    let (changed, _) = queue.change(&jobs, LockEnd::Cancel, IfRunning::Keep, None).await;
 
     let mut left = Vec::new();
     for (job, why) in changed.refused {

@@ -10,9 +10,9 @@ use tokio::time::Instant;
 
 /// The bytes of one read, as they are stored. It keeps records until they have `KEPT_BYTES`.
 const READ_BYTES: usize = 128 << 10;
-const KEPT_BYTES: usize = 4 << 20;
+pub(super) const KEPT_BYTES: usize = 4 << 20;
 /// How much of a batch is decompressed.
-pub(super) const PLAIN_BYTES: u64 = 64 << 20;
+const PLAIN_BYTES: u64 = 64 << 20;
 const READ_WITHIN: Duration = Duration::from_secs(60);
 
 /// Reads the records at the first of these offsets, which are sorted and not beyond the partition's end. Also returns the offset

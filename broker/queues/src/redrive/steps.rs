@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
 
+use rangemap::RangeSet;
 use tokio::sync::OwnedMutexGuard;
 
 use super::letter::{JobSource, Letter};
 use super::mailbox::Mailbox;
 use super::outbox::Outbox;
+use super::plan::check_awaits;
 use super::queued::{self, Unfinished};
 use super::{LetterId, RedriveCounts, RedriveError, RedriveRequest};
 
@@ -17,12 +19,13 @@ const REMEMBERED_MAX: usize = 100_000;
 
 /// A redrive that [was planned](crate::Queues::plan_redrive).
 pub struct Redrive {
-    mailbox: Mailbox,
-    /// The only letter to send.
-    single: Option<LetterId>,
+    pub(super) mailbox: Mailbox,
+    /// Whether it sends only [chosen](Self::choose) letters, and why one of their jobs could not be sent.
+    is_chosen: bool,
+    refusal: Option<RedriveError>,
     includes_uncertain: bool,
     /// By partition of the dead-letter topic. The ends stay, so that it stops although jobs fail again meanwhile.
-    unread: BTreeMap<i32, Range<i64>>,
+    unread: BTreeMap<i32, RangeSet<i64>>,
     has_begun: bool,
     outbox: Outbox,
     delay_ms: u64,
@@ -40,14 +43,15 @@ impl Redrive {
         delay_ms: u64,
         turn: OwnedMutexGuard<()>,
     ) -> Self {
-        let unread = match wanted.letter {
-            Some(LetterId { partition, offset }) => [(partition, offset..offset + 1)].into(),
-            None => mailbox.slots.iter().map(|(partition, slot)| (*partition, 0..slot.bounds.end)).collect(),
-        };
+        let filled = mailbox.slots.iter().filter(|(_, slot)| slot.bounds.end > 0);
+        let unread = filled
+            .map(|(partition, slot)| (*partition, std::iter::once(0..slot.bounds.end).collect()))
+            .collect();
 
         Self {
             mailbox,
-            single: wanted.letter,
+            is_chosen: false,
+            refusal: None,
             includes_uncertain: wanted.includes_uncertain,
             unread,
             has_begun: false,
@@ -57,6 +61,18 @@ impl Redrive {
             counts: RedriveCounts::default(),
             _turn: turn,
         }
+    }
+
+    /// Limits a redrive that has not begun to these letters of its mailbox.
+    pub(super) fn choose(&mut self, letters: &[LetterId]) -> Result<(), RedriveError> {
+        check_awaits(&self.mailbox, letters)?;
+
+        self.is_chosen = true;
+        self.unread.clear();
+        for &LetterId { partition, offset } in letters {
+            self.unread.entry(partition).or_default().insert(offset..offset + 1);
+        }
+        Ok(())
     }
 
     /// The topic that it reads the letters from.
@@ -96,8 +112,12 @@ impl Redrive {
         }
 
         let first = pending[0].start;
-        let wanted = pending.into_iter().flatten().take(most as usize).collect();
-        let mut found = self.mailbox.read_letters(partition, wanted).await?;
+        let wanted: Vec<_> = pending.iter().cloned().flatten().take(most as usize).collect();
+        // Chosen letters may lie far apart, and should still share a commit.
+        let mut found = match self.is_chosen {
+            true => self.mailbox.read_many(partition, &wanted).await?,
+            false => self.mailbox.read_letters(partition, wanted).await?,
+        };
         counts.skipped += found.others;
 
         // The workers of a dead-letter queue may have taken letters since the redrive was planned.
@@ -114,9 +134,9 @@ impl Redrive {
         let offsets: Vec<_> = found.letters.iter().map(|letter| letter.content.offset.as_i64()).collect();
         let has_unique_ids = self.outbox.follows_ids && !self.outbox.reuses_ids;
         let outdated = if has_unique_ids { drop_outdated(&mut found.letters) } else { 0 };
-        let mut uncertain = Vec::new();
+        let mut kept = Vec::new();
         for letters in runs(found.letters, self.outbox.is_ordered) {
-            uncertain.extend(self.send(letters, &mut counts).await?);
+            kept.extend(self.send(partition, letters, &mut counts).await?);
         }
         self.outbox.flush().await?;
 
@@ -126,56 +146,64 @@ impl Redrive {
         counts.superseded += refused + outdated;
 
         if let Some(slot) = self.mailbox.slots.get_mut(&partition) {
-            slot.cursor.finish(first..found.end);
-            uncertain.iter().for_each(|&offset| slot.cursor.reopen(offset..offset + 1));
+            pending
+                .into_iter()
+                .for_each(|offsets| slot.cursor.finish(offsets.start..offsets.end.min(found.end)));
+            kept.iter().for_each(|&offset| slot.cursor.reopen(offset..offset + 1));
         }
         if self.mailbox.is_queue {
-            let done = offsets.into_iter().filter(|offset| !uncertain.contains(offset));
+            let done = offsets.into_iter().filter(|offset| !kept.contains(offset));
             let done: Vec<_> = done.map(|offset| LetterId { partition, offset }).collect();
             queued::finish(&self.mailbox.letter_queue(), &done).await?;
-        } else if self.single.is_some() {
+        } else if self.is_chosen {
             self.mailbox.commit_until_kept().await?;
         } else {
             self.mailbox.commit(false).await?;
         }
 
-        self.unread.entry(partition).and_modify(|unread| unread.start = found.end);
+        self.unread.entry(partition).and_modify(|unread| unread.remove(i64::MIN..found.end));
         self.counts = counts;
-        Ok(true)
+        self.refusal.take().map_or(Ok(true), Err)
     }
 
     /// The offsets of each partition that this redrive has yet to read.
     fn pending(&self) -> impl Iterator<Item = (i32, Vec<Range<i64>>)> {
         self.unread.iter().filter_map(|(partition, unread)| {
-            Some((*partition, self.mailbox.slots.get(partition)?.cursor.pending(unread)))
+            let cursor = &self.mailbox.slots.get(partition)?.cursor;
+            Some((*partition, unread.iter().flat_map(|offsets| cursor.pending(offsets)).collect()))
         })
     }
 
     /// Puts the jobs of these letters into the outbox. Returns the offsets of the letters that still await a redrive.
     async fn send(
         &mut self,
+        partition: i32,
         mut letters: Vec<Letter>,
         counts: &mut RedriveCounts,
     ) -> Result<Vec<i64>, RedriveError> {
         letters.sort_by_key(|letter| (letter.partition, letter.offset));
         let mut rest = &letters[..];
-        let mut uncertain = Vec::new();
+        let mut kept = Vec::new();
 
         while let Some((letters, originals)) = self.mailbox.read_originals(&mut rest).await? {
             for letter in letters {
                 let source = originals.source_of(letter);
-                let original = match (source, self.single) {
-                    (JobSource::Original(record), _) => Some(record),
-                    (JobSource::Uncertain(record), _) if self.includes_uncertain => Some(record),
-                    (JobSource::Uncertain(_), Some(letter)) => {
-                        return Err(RedriveError::JobUncertain { letter });
-                    }
-                    (JobSource::Uncertain(_), None) => {
-                        uncertain.push(letter.content.offset.as_i64());
+                let at = LetterId { partition, offset: letter.content.offset.as_i64() };
+                let original = match source {
+                    JobSource::Original(record) => Some(record),
+                    JobSource::Uncertain(record) if self.includes_uncertain => Some(record),
+                    JobSource::Uncertain(_) => {
+                        self.refusal = self.is_chosen.then_some(RedriveError::JobUncertain { letter: at });
+                        counts.uncertain += 1;
+                        kept.push(at.offset);
                         continue;
                     }
-                    (JobSource::Missing, Some(letter)) => return Err(RedriveError::JobMissing { letter }),
-                    (JobSource::Copy | JobSource::Missing, _) => None,
+                    JobSource::Missing if self.is_chosen => {
+                        self.refusal = Some(RedriveError::JobMissing { letter: at });
+                        kept.push(at.offset);
+                        continue;
+                    }
+                    JobSource::Copy | JobSource::Missing => None,
                 };
 
                 if self.seen.len() >= REMEMBERED_MAX {
@@ -192,9 +220,7 @@ impl Redrive {
                 }
             }
         }
-
-        counts.uncertain += uncertain.len() as u64;
-        Ok(uncertain)
+        Ok(kept)
     }
 }
 

@@ -1,10 +1,11 @@
 //! Appends named batches and replacements, after checking their deduplication ids.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_core::link::CheckedCopy;
 use broker_core::partition::{DeduplicationPolicy, FollowedQueue, PartitionReader};
-use broker_core::record::named::{BatchIds, Repeat, revision};
+use broker_core::record::named::{BatchIds, Repeats, revision};
 use broker_core::record::{Batches, CheckedBatch, Content, Offset, contents, now_ms};
 use broker_core::service::share::{JobState, ShareError, SharePartitions};
 use broker_core::service::{Leadership, PartitionError, PartitionRead, Pending, Produced, ReadLimit};
@@ -52,35 +53,41 @@ impl ClusterBackend {
         partition: i32,
         (batch, ids): (CheckedBatch, BatchIds),
         timeout: Duration,
-    ) -> Result<(Produced, Option<Repeat>), PartitionError> {
+    ) -> Result<(Produced, Option<Repeats>), PartitionError> {
+        let is_level_15 = self.metadata().level() >= FeatureLevel::SAFE_QUEUES;
+        let records = batch.header().record_count.unsigned_abs() as usize;
+        if records > 1 && !is_level_15 {
+            let why = "a replacement with several records needs feature level 15";
+            return Err(PartitionError::NotReplaced(why.to_owned()));
+        }
+
         let deadline = Instant::now() + timeout;
         let (group, reader) = self.hosted(topic.into(), partition, Usage::Write)?;
         let queue = self.date_ids(group, &reader, timeout).await?.ok_or_else(|| no_queue(topic))?;
         self.begin_queue(topic, partition).await?;
 
         let runtime = self.share_runtime(group, &reader)?;
-        let find_earlier =
-            |ids: &BatchIds| runtime.repeats(reader.state(), queue, ids).map(|repeats| repeats.0[0]);
-        let earlier = find_earlier(&ids);
-        let (batch, ids) = match self.metadata().level() >= FeatureLevel::SAFE_QUEUES {
-            true => revise(&reader, &batch, earlier).await?,
-            false => (batch, ids),
-        };
+        let earlier = runtime.repeats(reader.state(), queue, &ids);
+        let uncompleted = uncompleted_jobs(earlier.as_ref());
+        let (batch, ids) =
+            if is_level_15 { revise(&reader, &batch, &uncompleted).await? } else { (batch, ids) };
 
-        if !runtime.has_replacement(reader.state(), &ids) {
-            let is_scheduled = earlier.is_some_and(|it| it.state == Some(JobState::Scheduled));
-            self.admit(topic, partition, &batch, is_scheduled.then_some(queue), until(deadline)).await?;
-        }
+        // This comes first, so that a repeat is reported as a repeat.
+        let earlier = runtime.replaced_by(reader.state(), queue, &ids)?;
+        let scheduled =
+            earlier.iter().flat_map(|jobs| &jobs.0).filter(|it| it.state == Some(JobState::Scheduled));
+        let replaces_in = (scheduled.count() == records).then_some(queue);
+        self.admit(topic, partition, &batch, replaces_in, until(deadline)).await?;
 
-        let replacement = runtime.begin_replacement(reader.state(), queue, &ids)?;
-        // No worker can finish the earlier job from now on, but one may have done so since the revision was chosen.
-        if find_earlier(&ids).and_then(uncompleted_offset) != earlier.and_then(uncompleted_offset) {
+        let mut replacement = runtime.begin_replacement(reader.state(), queue, &ids)?;
+        // No worker can finish an earlier job from now on, but one may have done so since the revisions were chosen.
+        if uncompleted_jobs(runtime.repeats(reader.state(), queue, &ids).as_ref()) != uncompleted {
             return Err(PartitionError::IdInFlight);
         }
 
         let pending =
             self.append(topic, partition, batch, until(deadline), ProposeOptions::default()).await?;
-        Ok((pending.await?, replacement.earlier))
+        Ok((pending.await?, replacement.earlier.take()))
     }
 
     /// Only a group that has begun can cancel a job, and a new queue has had no worker.
@@ -138,39 +145,49 @@ impl ClusterBackend {
     }
 }
 
-/// Gives a replacement the identity of the earlier job, or a new identity if a worker may have completed that job.
+/// Gives each record of a replacement the identity of its uncompleted earlier job, or else a new identity.
 async fn revise(
     reader: &PartitionReader,
     batch: &CheckedBatch,
-    earlier: Option<Repeat>,
+    uncompleted: &BTreeMap<Offset, usize>,
 ) -> Result<(CheckedBatch, BatchIds), PartitionError> {
-    let predecessor = match earlier.and_then(uncompleted_offset) {
-        Some(offset) => read_job(reader, Offset::new(offset)).await?,
-        None => None,
-    };
     // A counter would not do, because the partition may have forgotten the earlier jobs.
-    let number = predecessor.as_ref().map_or(Some(now_ms()), revision::of);
+    let mut revisions = vec![Some(now_ms()); batch.header().record_count.unsigned_abs() as usize];
 
-    let batch = revision::set(batch, number).map_err(|why| PartitionError::NotReplaced(why.to_string()))?;
+    let mut unread = Offset::ZERO;
+    while let Some((&offset, _)) = uncompleted.range(unread..).next() {
+        unread = offset.plus(1);
+        for job in read_batch(reader, offset).await? {
+            unread = unread.max(job.offset.plus(1));
+            if let Some(&position) = uncompleted.get(&job.offset).filter(|_| job.offset >= offset) {
+                revisions[position] = revision::of(&job);
+            }
+        }
+    }
+
+    let batch =
+        revision::set(batch, &revisions).map_err(|why| PartitionError::NotReplaced(why.to_string()))?;
     let ids = BatchIds::of(batch.bytes()).ok_or(PartitionError::Storage)?;
     Ok((batch, ids))
 }
 
-/// `None` if a worker has completed the job, or may have.
-fn uncompleted_offset(job: Repeat) -> Option<i64> {
-    job.state.filter(|state| *state != JobState::Finished).map(|_| job.offset)
+/// The earlier jobs that no worker can have completed, each with the position of the record that replaces the job.
+fn uncompleted_jobs(earlier: Option<&Repeats>) -> BTreeMap<Offset, usize> {
+    let jobs = earlier.into_iter().flat_map(|jobs| &jobs.0);
+    let uncompleted = jobs.filter(|job| job.state.is_some_and(|state| state != JobState::Finished));
+    uncompleted.map(|job| (Offset::new(job.offset), job.position)).collect()
 }
 
-/// `None` if the record is deleted.
-async fn read_job(reader: &PartitionReader, offset: Offset) -> Result<Option<Content>, PartitionError> {
+/// The records of the named batch that contains an offset. Empty if the record at that offset is deleted.
+async fn read_batch(reader: &PartitionReader, offset: Offset) -> Result<Vec<Content>, PartitionError> {
     let runs = match PartitionRead::read(reader, offset, ReadLimit::AtLeastOneBatch(1)).await {
-        Err(PartitionError::OffsetOutOfRange { .. }) => return Ok(None),
+        Err(PartitionError::OffsetOutOfRange { .. }) => return Ok(Vec::new()),
         read => read?,
     };
 
     // A named batch is not compressed.
-    let Some(Ok(batch)) = runs.into_iter().flat_map(Batches::new).next() else { return Ok(None) };
-    Ok(contents(&batch, 0).into_iter().flatten().flatten().find(|record| record.offset == offset))
+    let Some(Ok(batch)) = runs.into_iter().flat_map(Batches::new).next() else { return Ok(Vec::new()) };
+    Ok(contents(&batch, 0).into_iter().flatten().flatten().collect())
 }
 
 fn until(deadline: Instant) -> Duration {

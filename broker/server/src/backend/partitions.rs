@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker_core::link::{CheckedCopy, CutCommand};
 use broker_core::partition::{Aging, Command, PartitionReader, producers_of};
-use broker_core::record::named::{BatchIds, Repeat};
+use broker_core::record::named::{BatchIds, Repeats};
 use broker_core::record::{
     CheckedBatch, Compression, LeaderEpoch, MAX_BATCH_BYTES, Offset, RecordRules, now_ms,
 };
@@ -292,7 +292,7 @@ impl Partitions for ClusterBackend {
         partition: i32,
         batch: (CheckedBatch, BatchIds),
         timeout: Duration,
-    ) -> Result<(Produced, Option<Repeat>), PartitionError> {
+    ) -> Result<(Produced, Option<Repeats>), PartitionError> {
         self.append_replacement(topic, partition, batch, timeout).await
     }
 

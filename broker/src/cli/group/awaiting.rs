@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::cli::connect::{Wait, for_display, reason};
 
-/// How long the command reads dead letters. It then shows the number that it has found as a minimum.
+/// How long the command waits for the count. It then shows the number that it has found as a minimum.
 const COUNT_WITHIN: Duration = Duration::from_secs(10);
 
 /// The counts of a group's topics.

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use broker_core::service::group::GroupType;
+use broker_queues::Queues;
 use broker_queues::redrive::{
     Redrive, RedriveCounts, RedriveError, RedriveRequest, check_names, position_group,
 };
-use broker_queues::{JobId, Queues};
 use flotilla_ops::input::units::config_in_words;
 use flotilla_ops::note;
 use flotilla_ops::table::count;
@@ -42,16 +42,16 @@ pub(crate) fn run(args: &RedriveArgs, out: &mut impl Write) -> Result<(), Failur
     let mut shown = Vec::new();
     for (place, topic) in topics.iter().enumerate() {
         let wanted = request(args, topic);
-        let counts = if args.options.jobs.is_empty() {
-            let planned = match queues.plan_redrive(wanted).wait() {
-                // A single letter belongs to only one of the group's topics.
-                Err(RedriveError::NoSuchLetter { .. }) if place + 1 < topics.len() => continue,
-                planned => planned.map_err(|error| failure(wanted, error))?,
-            };
-            redrive(planned, wanted, args.options.max.unwrap_or(u64::MAX))?
-        } else {
-            redrive_by_id(&queues, wanted, &args.options.jobs)?
+        let planned = match &args.options.jobs[..] {
+            [] => queues.plan_redrive(wanted).wait(),
+            ids => queues.plan_redrive_of(wanted, ids, None).wait(),
         };
+        let planned = match planned {
+            // A single letter belongs to only one of the group's topics.
+            Err(RedriveError::NoSuchLetter { .. }) if place + 1 < topics.len() => continue,
+            planned => planned.map_err(|error| failure(wanted, error))?,
+        };
+        let counts = redrive(planned, wanted, args.options.max.unwrap_or(u64::MAX))?;
 
         let RedriveCounts { redriven, missing, uncertain, running, skipped, remaining, delay_ms, .. } =
             counts;
@@ -176,24 +176,6 @@ fn redrive(mut redrive: Redrive, wanted: RedriveRequest<'_>, most: u64) -> Resul
             Err(error) => return Err(failure(wanted, error)),
         }
     }
-}
-
-/// Sends nothing unless each id belongs to a failed job.
-fn redrive_by_id(
-    queues: &Queues,
-    wanted: RedriveRequest<'_>,
-    ids: &[JobId],
-) -> Result<RedriveCounts, Failure> {
-    let refused = |error| failure(wanted, error);
-    let mailbox = queues.mailbox(wanted.group, wanted.topic).wait().map_err(refused)?;
-    let jobs = mailbox.find_failed(ids, None).wait().map_err(refused)?;
-
-    let mut counts = RedriveCounts::default();
-    let outcome = queues.redrive_jobs(wanted, &jobs, &mut counts).wait();
-    if outcome.is_err() && counts.redriven > 0 {
-        note!("Warning: the redrive stopped after {}.", count(counts.redriven, "job"));
-    }
-    outcome.map(|()| counts).map_err(refused)
 }
 
 fn failure(wanted: RedriveRequest<'_>, error: RedriveError) -> Failure {

@@ -1,6 +1,6 @@
 //! `queue cancel` and `queue retry`.
 
-use std::io::Write;
+use std::io::{BufWriter, Write};
 
 use broker_core::service::share::JobState;
 use broker_queues::{Changed, IfRunning, JobId, JobSearch, NotReady, QueueError, WaitCause};
@@ -13,6 +13,9 @@ use super::{failure, find_jobs};
 use crate::cli::args::Bootstrap;
 use crate::cli::connect::Wait;
 use crate::cli::failure::Failure;
+
+/// How many refused jobs get an error of their own. A partition without a leader refuses all jobs of a key.
+const REPORTED_MAX: usize = 100;
 
 /// Cancels these jobs, or all jobs with a key.
 pub(super) fn cancel(
@@ -40,7 +43,10 @@ pub(super) fn cancel(
     } else if has_none {
         note!("Queue {name} has no unfinished jobs with this key.");
     } else {
+        // Standard output would make a system call for each line.
+        let mut out = BufWriter::new(out);
         done.iter().try_for_each(|job| writeln!(out, "cancelled job {job} of queue {name}"))?;
+        out.flush()?;
     }
     check_none(name, refused)
 }
@@ -105,8 +111,12 @@ fn in_words(name: &str, cause: WaitCause) -> String {
 /// Fails with the cause for each job that was not changed.
 pub(super) fn check_none(name: &str, mut refused: Vec<(JobId, QueueError)>) -> Result<(), Failure> {
     let Some((_, last)) = refused.pop() else { return Ok(()) };
-    for (_, error) in refused {
+    let omitted = refused.len().saturating_sub(REPORTED_MAX);
+    for (_, error) in refused.into_iter().take(REPORTED_MAX) {
         failure("change", name, error).report();
+    }
+    if omitted > 0 {
+        note!("The errors for {} are omitted.", count(omitted, "further job"));
     }
     Err(failure("change", name, last))
 }

@@ -90,6 +90,7 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
             | Mutant::ProducerAgedByTimestamps
             | Mutant::DelayAboveSettled
             | Mutant::ReplacedJobRedriven
+            | Mutant::SeveralReplacementsCancelNothing
             | Mutant::UncommittedJobIdsIgnored),
         ) => Hosted::new(FaultyPartition { real, end, mutant, pass: 0 }, view),
         _ => Hosted::new(real, view),

@@ -175,7 +175,12 @@ impl Cluster {
             }
             let Some(id) = it.shares.book.borrow().id_from(near) else { return Ok(()) };
 
-            let batch = replacement(&id, it.shares.holds.rng.any());
+            let number: u64 = it.shares.holds.rng.any();
+            let second = it.shares.book.borrow().id_from(near.plus((number % 3) as u32));
+            let mut ids: Vec<_> = second.into_iter().chain([id]).collect();
+            ids.dedup();
+
+            let batch = replacement(&ids, number);
             let host = it.route(it.shares.group());
             it.soon(it.place(host), move |it| it.replace_job(host, batch));
             Ok(())

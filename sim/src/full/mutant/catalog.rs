@@ -728,6 +728,10 @@ mutants! {
     ReplacedJobNotWithheld = 245, "replaced job not withheld",
         workload: Shares + Ids, invariant: "X50", origin: "the design of deduplication";
 
+    /// A replica takes a replacement with several records for new jobs, so the earlier jobs run too.
+    SeveralReplacementsCancelNothing = 385, "several replacements cancel nothing",
+        workload: Shares + Ids, invariant: "X50", origin: "the design of deduplication";
+
     /// An id is forgotten after its window although its job still waits, so a repeat stores a second job.
     IdOfUnfinishedJobForgotten = 246, "id of an unfinished job forgotten",
         workload: Shares + Delays + Ids, invariant: "X41", origin: "the design of deduplication";

@@ -33,15 +33,15 @@ impl PartitionState {
     pub(super) fn note_ids(&self, batch: &BatchIds, origin: Origin) {
         let inner = &mut *self.lock();
         let Some(ids) = &inner.sections.deduplication else { return };
-        let is_replacement = batch.replacement().is_some();
+        let is_replacement = batch.is_replacement();
         // To a replica with feature level 13, these are batches without ids.
         if ids.follow.is_none() && (is_replacement || origin == Origin::Link) {
             return;
         }
 
         // A link brings the cancellation with the state of the queue, so that the group's leader learns of it.
-        if let Some(new) = batch.replacement().filter(|_| origin == Origin::Sender) {
-            inner.cancel_job_of(new.id);
+        if is_replacement && origin == Origin::Sender {
+            batch.iter().for_each(|new| _ = inner.cancel_job_of(new.id));
         }
 
         let Some(ids) = &mut inner.sections.deduplication else { return };

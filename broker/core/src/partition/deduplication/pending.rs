@@ -27,9 +27,10 @@ impl PendingIds {
             return true;
         }
 
-        match ids.replacement() {
-            Some(new) => !state.permits.allow(LeaderEpoch::from_term(at.term), new, state.offset_of(new.id)),
-            None => state.is_any_repeated(&ids),
+        if ids.is_replacement() {
+            !state.permits.allow(LeaderEpoch::from_term(at.term), &ids, &state.offsets_of(&ids))
+        } else {
+            state.is_any_repeated(&ids)
         }
     }
 
@@ -40,8 +41,8 @@ impl PendingIds {
                 self.push(id.index, Origin::Link, ids);
             }
         } else if let Some(ids) = BatchIds::of(entry) {
-            if let Some(new) = ids.replacement() {
-                state.permits.note_appended(LeaderEpoch::from_term(id.term), new);
+            if ids.is_replacement() {
+                state.permits.note_appended(LeaderEpoch::from_term(id.term), &ids);
             }
             self.push(id.index, Origin::Sender, ids);
         }

@@ -11,27 +11,28 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::record::named::{HashedId, IdHash};
+use crate::record::named::{BatchIds, HashedId, IdHash};
 use crate::record::{LeaderEpoch, Offset};
 
-/// Allows the leader of one epoch to replace one job by one other job, while the permit is open.
+/// Allows the leader of one epoch to append one replacement, while the permit is open.
 #[derive(Debug)]
 pub struct ReplacementPermit {
     epoch: LeaderEpoch,
-    new: HashedId,
-    earlier: Option<Offset>,
+    new: BatchIds,
+    /// For each record, the job that had its id when the permit was issued.
+    earlier: Vec<Option<Offset>>,
     is_open: AtomicBool,
     is_used: AtomicBool,
 }
 
 impl ReplacementPermit {
-    /// The offset of the job that has the id now.
-    pub fn earlier(&self) -> Option<Offset> {
-        self.earlier
+    /// The offsets of the jobs that have the ids now.
+    pub fn earlier(&self) -> impl Iterator<Item = Offset> {
+        self.earlier.iter().flatten().copied()
     }
 
-    /// Allows the replacement. Call it once the earlier job is reserved, because an earlier attempt of the same request
-    /// may still be on its way to the log.
+    /// Allows the replacement. Call it once the earlier jobs are reserved, because an earlier attempt of the same
+    /// request may still be on its way to the log.
     pub fn open(&self) {
         self.is_open.store(true, Ordering::SeqCst);
     }
@@ -53,49 +54,50 @@ impl ReplacementPermit {
 pub(in crate::partition) struct Permits(Mutex<HashMap<IdHash, Weak<ReplacementPermit>>>);
 
 impl Permits {
-    /// `None` if this leader has another permit for the id.
+    /// `None` if this leader has another permit for one of the ids.
     pub(super) fn issue(
         &self,
         epoch: LeaderEpoch,
-        new: HashedId,
-        earlier: Option<Offset>,
+        new: &BatchIds,
+        earlier: Vec<Option<Offset>>,
     ) -> Option<Arc<ReplacementPermit>> {
         let mut permits = self.0.lock();
         permits.retain(|_, permit| permit.upgrade().is_some_and(|permit| permit.epoch >= epoch));
-        if permits.contains_key(&new.id) {
+        if new.iter().any(|record| permits.contains_key(&record.id)) {
             return None;
         }
 
         let permit = Arc::new(ReplacementPermit {
             epoch,
-            new,
+            new: new.clone(),
             earlier,
             is_open: AtomicBool::new(false),
             is_used: AtomicBool::new(false),
         });
-        permits.insert(new.id, Arc::downgrade(&permit));
+        permits.extend(new.iter().map(|record| (record.id, Arc::downgrade(&permit))));
         Some(permit)
     }
 
-    /// Whether the leader of `epoch` may append a replacement for the job that has the id now.
-    pub(super) fn allow(&self, epoch: LeaderEpoch, new: &HashedId, earlier: Option<Offset>) -> bool {
+    /// Whether the leader of `epoch` may append a replacement for the jobs that have the ids now.
+    pub(super) fn allow(&self, epoch: LeaderEpoch, new: &BatchIds, earlier: &[Option<Offset>]) -> bool {
         self.find(epoch, new).is_some_and(|permit| {
             let is_open = permit.is_open.load(Ordering::SeqCst) && !permit.is_used();
-            is_open && (earlier.is_none() || earlier == permit.earlier)
+            is_open && earlier.iter().zip(&permit.earlier).all(|(now, before)| now.is_none() || now == before)
         })
     }
 
-    pub(super) fn note_appended(&self, epoch: LeaderEpoch, new: &HashedId) {
+    pub(super) fn note_appended(&self, epoch: LeaderEpoch, new: &BatchIds) {
         if let Some(permit) = self.find(epoch, new) {
             permit.is_used.store(true, Ordering::SeqCst);
         }
     }
 
-    fn find(&self, epoch: LeaderEpoch, new: &HashedId) -> Option<Arc<ReplacementPermit>> {
-        let permit = self.0.lock().get(&new.id)?.upgrade()?;
+    fn find(&self, epoch: LeaderEpoch, new: &BatchIds) -> Option<Arc<ReplacementPermit>> {
+        let permit = self.0.lock().get(&new.iter().next()?.id)?.upgrade()?;
 
-        // The offset is assigned only after the permit was issued.
-        let is_same_job = permit.new == HashedId { offset: permit.new.offset, ..*new };
-        (permit.epoch == epoch && is_same_job).then_some(permit)
+        // The offsets are assigned only after the permit was issued.
+        let without_offset = |record: &HashedId| HashedId { offset: Offset::ZERO, ..*record };
+        let is_same = permit.new.iter().map(without_offset).eq(new.iter().map(without_offset));
+        (permit.epoch == epoch && is_same).then_some(permit)
     }
 }

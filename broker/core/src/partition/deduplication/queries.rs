@@ -88,35 +88,39 @@ impl PartitionState {
         })?
     }
 
-    /// Whether the job that has the id of this replacement was stored by the same request, and is still what the
-    /// request asks for: the job has neither failed nor been cancelled, and is not due before its time.
-    pub fn has_replacement(&self, batch: &BatchIds, schedule: Option<Schedule>) -> bool {
-        let is_stored = self.with_ids(|ids, jobs| {
-            let new = batch.replacement()?;
-            let stored = ids.get(new.id, jobs)?;
-            let is_same = stored.content == new.content
-                && stored.headers == new.headers
-                && stored.timestamp_ms == new.timestamp_ms;
+    /// The positions of the records of a replacement that the same request has stored, and whose jobs are still what
+    /// the request asks for: such a job has neither failed nor been cancelled, and is not due before its time.
+    pub fn stored_replacements(&self, batch: &BatchIds, schedule: Option<Schedule>) -> Vec<usize> {
+        let positions = self.with_ids(|ids, jobs| {
+            let is_stored = |new: &HashedId| {
+                let Some(stored) = ids.get(new.id, jobs) else { return false };
+                let is_same = stored.content == new.content
+                    && stored.headers == new.headers
+                    && stored.timestamp_ms == new.timestamp_ms;
 
-            let (state, due_ms) = status(ids, jobs, stored, schedule);
-            let is_early =
-                is_ahead(new.timestamp_ms, schedule) && due_ms.is_none_or(|due_ms| due_ms < new.timestamp_ms);
-            Some(is_same && !is_early && !state.is_some_and(JobState::is_abandoned))
+                let (state, due_ms) = status(ids, jobs, stored, schedule);
+                let is_early = is_ahead(new.timestamp_ms, schedule)
+                    && due_ms.is_none_or(|due_ms| due_ms < new.timestamp_ms);
+                is_same && !is_early && !state.is_some_and(JobState::is_abandoned)
+            };
+            batch.iter().enumerate().filter(|(_, new)| is_stored(new)).map(|(position, _)| position).collect()
         });
-        is_stored.flatten() == Some(true)
+        positions.unwrap_or_default()
     }
 
     /// A closed permit for the leader of `epoch`. `None` if the batch is no replacement, if the ids do not follow the
-    /// jobs of `group`, or if the leader has another permit for the id.
+    /// jobs of `group`, or if the leader has another permit for one of the ids.
     pub fn permit_replacement(
         &self,
         batch: &BatchIds,
         group: u64,
         epoch: LeaderEpoch,
     ) -> Option<Arc<ReplacementPermit>> {
-        let new = batch.replacement()?;
-        self.with_ids(|ids, _| ids.queue()).filter(|queue| *queue == FollowedQueue::Group(group))?;
-        self.permits.issue(epoch, *new, self.offset_of(new.id))
+        let queue = self.with_ids(|ids, _| ids.queue())?;
+        if !batch.is_replacement() || queue != FollowedQueue::Group(group) {
+            return None;
+        }
+        self.permits.issue(epoch, batch, self.offsets_of(batch))
     }
 
     /// `None` if the partition remembers no id.
@@ -162,8 +166,12 @@ impl PartitionState {
         Some(captured.with_endings(endings))
     }
 
-    pub(super) fn offset_of(&self, id: IdHash) -> Option<Offset> {
-        self.with_ids(|ids, jobs| ids.get(id, jobs).map(|entry| entry.offset))?
+    /// For each record, the job that has its id.
+    pub(super) fn offsets_of(&self, batch: &BatchIds) -> Vec<Option<Offset>> {
+        let offsets = self.with_ids(|ids, jobs| {
+            batch.iter().map(|new| ids.get(new.id, jobs).map(|entry| entry.offset)).collect()
+        });
+        offsets.unwrap_or_default()
     }
 
     pub(super) fn is_any_repeated(&self, batch: &BatchIds) -> bool {

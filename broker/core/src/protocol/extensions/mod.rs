@@ -20,9 +20,10 @@ use crate::record::Offset;
 use crate::record::named::{FoundJob, IdHash, Repeats};
 use crate::service::CompactionStatus;
 use crate::service::share::{
-    JobQuery, LONGEST_LOCK, LockEnd, Purge, REASON_BYTES_MAX, Remarks, ShareProgress, UnfinishedJobs,
+    JobChange, JobQuery, LONGEST_LOCK, LockEnd, Purge, REASON_BYTES_MAX, Remarks, ShareProgress, Unchanged,
+    UnfinishedJobs,
 };
-use crate::share::{DelayedJobs, QueueState};
+use crate::share::{DelayedJobs, FoundLetters, LetterQuery, QueueState};
 
 const LOCK_MS_MAX: u64 = LONGEST_LOCK.as_secs() * 1_000;
 const DELAY_MS_MAX: u64 = manager_metadata::configs::table::MAX_DELAY_MS as u64;
@@ -49,7 +50,7 @@ pub const PREFER_EARLIEST: Extension<()> = Extension::new(10_008);
 
 /// Produce: refuse a batch with a job that could not run on time, with the code [`LATE_JOB`](super::LATE_JOB).
 pub const ON_TIME: Extension<()> = Extension::new(10_030);
-/// A partition of a Produce response: the jobs for which a named batch was refused, or the job that it has replaced.
+/// A partition of a Produce response: the jobs for which a named batch was refused, or the jobs that it has replaced.
 pub const REPEATS: Extension<(), Json<Repeats>> = Extension::new(10_040);
 /// A partition of ListOffsets: the job that has a deduplication id.
 pub const FIND_ID: Extension<IdHash, Json<Option<FoundJob>>> = Extension::new(10_041);
@@ -62,10 +63,16 @@ pub const LIST_JOBS: Extension<i64, Json<UnfinishedJobs>> = Extension::new(10_01
 pub const JOB_QUERY: Extension<Json<JobQuery>> = Extension::new(10_035);
 /// ShareAcknowledge: cancels records, and counts them.
 pub const PURGE: Extension<Purge, u64> = Extension::new(10_011);
+/// ShareAcknowledge: cancels or retries some records, and lists those that it has left.
+pub const CHANGE_JOBS: Extension<Json<JobChange, SELECTION_BYTES_MAX>, Json<Unchanged>> =
+    Extension::new(10_100);
 /// ShareAcknowledge: makes records due, and counts them.
 pub const MAKE_DUE: Extension<Json<DelayedJobs, SELECTION_BYTES_MAX>, u64> = Extension::new(10_013);
 /// ShareAcknowledge: takes records from their workers, and counts them.
 pub const END_LOCKS: Extension<Json<(Range<Offset>, LockEnd)>, u64> = Extension::new(10_058);
+/// The only partition of ListOffsets: counts or locates dead letters.
+pub const FIND_LETTERS: Extension<Json<LetterQuery, SELECTION_BYTES_MAX>, Json<FoundLetters>> =
+    Extension::new(10_101);
 /// DescribeShareGroupOffsets, sent to a leader: an error code, and the group's state in the partition.
 pub const READ_STATE: Extension<(), Json<(i16, Option<QueueState>)>> = Extension::new(10_012);
 /// Beside [`READ_STATE`]: the request of a [`QueueDownload`](crate::share::QueueDownload), and the missing pages.

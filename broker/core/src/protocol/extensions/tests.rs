@@ -72,6 +72,18 @@ fn every_extension_keeps_its_tag_and_its_bytes() {
     check(PURGE, 10_011, "running", seven);
     check(MAKE_DUE, 10_013, r#"{"offsets":{"start":7,"end":9},"includes_scheduled":true}"#, seven);
     check(END_LOCKS, 10_058, r#"[{"start":7,"end":9},"retry"]"#, seven);
+    check(
+        CHANGE_JOBS,
+        10_100,
+        r#"{"offsets":[{"start":7,"end":9}],"action":"cancel","includes_running":true}"#,
+        r#"[[8,"why"]]"#,
+    );
+    check(
+        FIND_LETTERS,
+        10_101,
+        r#"{"group":"g","topic":"t","offsets":[{"start":7,"end":9}],"wanted":{"jobs":[[0,5]]}}"#,
+        r#"{"count":1,"offsets":[{"start":8,"end":9}],"end":9}"#,
+    );
     check(READ_STATE, 10_012, "", format!("[0,{state}]"));
     check(STATE_PAGES, 10_045, seven, seven);
     check(INSTALL_STATE, 10_012, state, "");

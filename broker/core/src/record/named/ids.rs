@@ -56,11 +56,6 @@ impl BatchIds {
         self.kind == Kind::Replacement
     }
 
-    /// The only record of a replacement.
-    pub(crate) fn replacement(&self) -> Option<&HashedId> {
-        self.ids.first().filter(|_| self.is_replacement())
-    }
-
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &HashedId> {
         self.ids.iter()
     }
@@ -68,8 +63,7 @@ impl BatchIds {
     fn of_batch(batch: &Batch) -> Option<Self> {
         let kind = Kind::of(batch.bytes())?;
         let header = batch.header();
-        let most = if kind == Kind::Replacement { 1 } else { NAMED_RECORDS_MAX as i32 };
-        if header.compression() != Ok(Compression::None) || header.record_count > most {
+        if header.compression() != Ok(Compression::None) || header.record_count > NAMED_RECORDS_MAX as i32 {
             return None;
         }
 

@@ -7,8 +7,8 @@
 //! A record with the header [`ORIGINAL_HEADER`] is the copy that a redrive sends. It takes the id over from the failed
 //! job, and is a repeat if a later job has the id.
 //!
-//! A *replacement* is a named batch with one record and the base sequence -3. It takes over its id, and cancels the job
-//! that had the id. It needs feature level 14.
+//! A *replacement* is a named batch with the base sequence -3. Each record takes over its id, and cancels the job that
+//! had the id. More than one record needs feature level 15.
 //!
 //! A Produce request carries a named batch behind a prefix, so that a broker which would not check the ids refuses the
 //! bytes.
@@ -140,9 +140,9 @@ pub fn encode(records: &[NewRecord]) -> Bytes {
     [&PREFIX[..], &builder::encode(SEQUENCE, records)].concat().into()
 }
 
-/// Encodes a replacement for a Produce request. The record must have an id.
-pub fn encode_replacement(record: &NewRecord) -> Bytes {
-    let batch = builder::encode(Sequence { first: -3, ..SEQUENCE }, std::slice::from_ref(record));
+/// The same for a replacement.
+pub fn encode_replacement(records: &[NewRecord]) -> Bytes {
+    let batch = builder::encode(Sequence { first: -3, ..SEQUENCE }, records);
     [&PREFIX[..], &batch].concat().into()
 }
 

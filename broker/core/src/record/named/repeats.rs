@@ -36,7 +36,7 @@ pub struct Repeat {
     pub timestamp_ms: Option<i64>,
 }
 
-/// Why a named batch was refused, or which job a replacement has replaced. A refusing Produce response has the error
+/// Why a named batch was refused, or which jobs a replacement has replaced. A refusing Produce response has the error
 /// DUPLICATE_RESOURCE, and this value in its [`REPEATS`](crate::protocol::extensions::REPEATS).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Repeats(pub Box<[Repeat]>);

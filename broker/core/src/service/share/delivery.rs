@@ -8,7 +8,7 @@ use bytes::Bytes;
 use manager_metadata::TopicId;
 use serde::{Deserialize, Serialize};
 
-use super::jobs::{JobQuery, UnfinishedJobs};
+use super::jobs::{JobChange, JobQuery, Unchanged, UnfinishedJobs};
 use super::owner::{LockOwner, SessionEnd};
 use super::reason::as_stored;
 use crate::record::{CheckedBatch, LeaderEpoch, Offset};
@@ -110,7 +110,7 @@ pub enum Purge {
 pub const JOB_IS_RUNNING: &str =
     "a worker is running the job. To end the job's lock, add --running, or running=true over HTTP";
 
-/// What becomes of a running job whose lock an operator ends.
+/// What becomes of a job that an operator changes, or whose lock an operator ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LockEnd {
@@ -185,7 +185,7 @@ pub enum ShareError {
         /// The offset of the record.
         offset: Offset,
         /// What it does instead.
-        why: &'static str,
+        why: String,
     },
 }
 
@@ -219,9 +219,19 @@ pub trait SharePartition: Send + Sync + 'static {
     /// If this broker no longer leads the partition.
     fn unfinished(&self, from: Offset, query: &JobQuery) -> Result<UnfinishedJobs, ShareError>;
 
-    /// Finishes a record that is held, or waits for a worker or for its time. Returns once that is committed. It needs
-    /// feature level 11.
-    async fn cancel(&self, offset: Offset) -> Result<(), ShareError>;
+    /// Applies a [valid](JobChange::is_valid) change to the records that are held, or wait for a worker or for their
+    /// time. Returns the other records once that is committed.
+    async fn change(&self, change: &JobChange) -> Result<Unchanged, ShareError>;
+
+    /// Cancels one such record.
+    async fn cancel(&self, offset: Offset) -> Result<(), ShareError> {
+        let change = JobChange::cancelling(offset);
+        let why = match change.is_valid() {
+            true => self.change(&change).await?.pop().map(|(_, why)| why),
+            false => Some("the offset is out of range".to_owned()),
+        };
+        why.map_or(Ok(()), |why| Err(ShareError::NotCancelled { offset, why }))
+    }
 
     /// Takes the locked records among these offsets from their workers. Returns their number once that is committed.
     /// It needs feature level 15.

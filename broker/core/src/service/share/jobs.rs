@@ -1,10 +1,12 @@
-//! The unfinished records of a share-partition, as its leader lists them for an operator.
+//! The unfinished records of a share-partition, as its leader lists or changes them for an operator.
 
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use super::delivery::LockEnd;
 use crate::job_state::JobState;
+use crate::record::Offset;
 use crate::share::KeyHash;
 
 /// Narrows a list of unfinished records, so that a client need not page through a million scheduled jobs. Clients send
@@ -42,6 +44,44 @@ pub struct UnfinishedJobs {
     pub reasons: Vec<(Range<i64>, String)>,
     /// The offset from which records wait for an open transaction to end, if the group reads only committed records.
     pub transaction_start: Option<i64>,
+}
+
+/// The most offsets in a [`JobChange`]. Their changes fit into one entry.
+pub const CHANGED_JOBS_MAX: usize = 10_000;
+
+/// Cancels some records, or makes them due. Clients send it as JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobChange {
+    /// The records.
+    pub offsets: Vec<Range<Offset>>,
+    /// What becomes of them.
+    pub action: LockEnd,
+    /// Whether workers lose their locks on these records. It needs feature level 15.
+    pub includes_running: bool,
+}
+
+/// The records that a [`JobChange`] has left as they were, each with the reason why it could not be cancelled.
+pub type Unchanged = Vec<(Offset, String)>;
+
+impl JobChange {
+    /// Cancels one record, unless a worker has it.
+    pub fn cancelling(offset: Offset) -> Self {
+        let end = Offset::new(offset.as_i64().saturating_add(1));
+        Self {
+            offsets: std::iter::once(offset..end).collect(),
+            action: LockEnd::Cancel,
+            includes_running: false,
+        }
+    }
+
+    /// Whether its ranges ascend, and contain at most [`CHANGED_JOBS_MAX`] offsets.
+    pub fn is_valid(&self) -> bool {
+        let mut end = Offset::ZERO;
+        let ascends = |it: &Range<Offset>| std::mem::replace(&mut end, it.end) <= it.start && !it.is_empty();
+
+        self.offsets.iter().all(ascends)
+            && self.offsets.iter().map(|it| it.end.since(it.start)).sum::<u64>() <= CHANGED_JOBS_MAX as u64
+    }
 }
 
 /// The most keys in a list of backlogs.
@@ -109,6 +149,19 @@ mod or_unread {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_change_has_a_limited_number_of_ascending_offsets() {
+        let is_valid = |ranges: &[(i64, i64)]| {
+            let offsets = ranges.iter().map(|(start, end)| Offset::new(*start)..Offset::new(*end)).collect();
+            JobChange { offsets, ..JobChange::cancelling(Offset::ZERO) }.is_valid()
+        };
+
+        assert!(is_valid(&[(0, 1), (5, 10_004)]));
+        for ranges in [&[(0, 2), (5, 10_004)][..], &[(3, 5), (4, 6)], &[(4, 4)], &[(i64::MIN, i64::MAX)]] {
+            assert!(!is_valid(ranges), "{ranges:?}");
+        }
+    }
 
     #[test]
     fn a_range_keeps_the_words_that_older_brokers_and_clients_know() {

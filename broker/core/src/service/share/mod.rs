@@ -17,7 +17,9 @@ pub use groups::{
     REDRIVE_INFIX, ShareAssignment, ShareGroupDescription, ShareGroups, ShareHeartbeat,
     ShareMemberDescription, ShareMembership,
 };
-pub use jobs::{JobQuery, JobRange, KeyBacklog, LISTED_KEYS, UnfinishedJobs};
+pub use jobs::{
+    CHANGED_JOBS_MAX, JobChange, JobQuery, JobRange, KeyBacklog, LISTED_KEYS, Unchanged, UnfinishedJobs,
+};
 pub use owner::{LockOwner, SessionEnd};
 pub use progress::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY, PROMOTION_REMEDY, ReadingLimit, ShareProgress};
 pub use reason::{REASON_BYTES_MAX, without_colours, without_middle};

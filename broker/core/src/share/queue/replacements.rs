@@ -5,6 +5,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use rangemap::RangeSet;
+
 use super::Queue;
 use super::jobs::TOO_MANY_CANCELLED;
 use crate::partition::ReplacementPermit;
@@ -27,12 +29,22 @@ impl Queue {
             || self.settling.get(&offset).is_some_and(|deliveries| *deliveries > 0)
     }
 
-    /// Reserves the record that a replacement would cancel.
+    /// Reserves all records that a replacement would cancel, or none.
     pub(in crate::share) fn reserve(
         &mut self,
         permit: &Arc<ReplacementPermit>,
     ) -> Result<(), PartitionError> {
-        let Some(offset) = permit.earlier() else { return Ok(()) };
+        permit.earlier().try_for_each(|offset| self.check_replaceable(offset))?;
+        if permit.earlier().filter(|offset| *offset >= self.unseen).count() > self.room_to_cancel() {
+            return Err(PartitionError::NotReplaced(TOO_MANY_CANCELLED.to_owned()));
+        }
+
+        let reservation = |offset| (offset, Reservation { permit: permit.clone(), barrier: None });
+        self.reserved.extend(permit.earlier().map(reservation));
+        Ok(())
+    }
+
+    fn check_replaceable(&self, offset: Offset) -> Result<(), PartitionError> {
         let refusal = |why: &str| Err(PartitionError::NotReplaced(why.to_owned()));
 
         if self.locks.contains_key(&offset) {
@@ -47,11 +59,6 @@ impl Queue {
                  again with `flotilla queue retry`, or give it up with `flotilla queue discard`",
             );
         }
-        if self.has_too_many_cancelled(offset) {
-            return refusal(TOO_MANY_CANCELLED);
-        }
-
-        self.reserved.insert(offset, Reservation { permit: permit.clone(), barrier: None });
         Ok(())
     }
 
@@ -63,12 +70,12 @@ impl Queue {
         issued: u64,
         committed: u64,
     ) {
-        if !permit.is_used()
-            && let Some(reserved) = permit.earlier().and_then(|offset| self.reserved.get_mut(&offset))
-        {
+        if !permit.is_used() && permit.earlier().any(|offset| self.reserved.contains_key(&offset)) {
             // The node may be appending the replacement right now. Once any later change is committed, the permit has
             // the answer, and beginning the same reset again changes nothing else.
-            reserved.barrier = Some(issued + 1);
+            for offset in permit.earlier() {
+                self.reserved.entry(offset).and_modify(|reserved| reserved.barrier = Some(issued + 1));
+            }
             self.transitions.push(Transition::Begin(Offset::ZERO));
         }
         self.release_reservations(committed);
@@ -77,14 +84,19 @@ impl Queue {
     /// Cancels the reserved records whose replacements are in the log, and frees those whose replacements never will
     /// be.
     pub(in crate::share) fn release_reservations(&mut self, committed: u64) {
+        let mut replaced = RangeSet::new();
         for (offset, reserved) in std::mem::take(&mut self.reserved) {
             if reserved.permit.is_used() && !self.is_undecided(offset) {
-                // This change follows the replacement in the log, so it is never committed without the replacement.
-                self.cancel_idle(offset);
+                replaced.insert(offset..offset.plus(1));
             } else if reserved.permit.is_used() || reserved.barrier.is_none_or(|barrier| barrier > committed)
             {
                 self.reserved.insert(offset, reserved);
             }
+        }
+
+        // These changes follow the replacement in the log, so they are never committed without the replacement.
+        for offsets in replaced {
+            self.cancel_idle(&offsets);
         }
     }
 
@@ -100,6 +112,6 @@ impl Queue {
 
     /// Whether the record waits for a commit or for the managers, and may be available afterwards.
     fn is_undecided(&self, offset: Offset) -> bool {
-        self.is_changing(offset) || self.exhausted.contains_key(&offset)
+        self.is_changing(&(offset..offset.plus(1))) || self.exhausted.contains_key(&offset)
     }
 }

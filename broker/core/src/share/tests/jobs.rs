@@ -3,9 +3,18 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::service::share::JobState;
+use crate::service::share::{JOB_IS_RUNNING, JobChange, JobState, LockEnd};
+use crate::share::ledger::ALL;
 
 const SECOND: Duration = Duration::from_secs(1);
+
+impl ShareLeader {
+    pub(super) fn cancel(&mut self, of: Subscription, offset: Offset) -> Result<(), String> {
+        let (mut unchanged, _) =
+            self.change_jobs(of, &JobChange::cancelling(offset), &ALL).expect("the group");
+        unchanged.pop().map_or(Ok(()), |(_, why)| Err(why))
+    }
+}
 
 impl Bench {
     fn cancel(&mut self, offset: i64) -> bool {
@@ -22,6 +31,26 @@ impl Bench {
         });
         outcomes.collect()
     }
+}
+
+#[test]
+fn a_change_of_many_jobs_proposes_ranges_and_explains_each_job_that_it_leaves() {
+    let change = |bench: &mut Bench, includes_running| {
+        let offsets = vec![offsets(0..5_000), offsets(9_000..10_001)];
+        let change = JobChange { offsets, action: LockEnd::Cancel, includes_running };
+        let stored = bench.view.log_start..bench.view.high_watermark;
+        bench.leader.change_jobs(bench.of, &change, &stored).expect("the group").0
+    };
+    let mut bench = Bench::new(&[1, 9_999], POLICY);
+    assert_eq!(bench.acquire(ANN, 1), [(0, 0, 1)]);
+
+    let left = [(0, JOB_IS_RUNNING), (10_000, "the partition has no such record")];
+    assert_eq!(change(&mut bench, false), left.map(|(offset, why)| (Offset::new(offset), why.to_owned())));
+    assert_eq!(bench.proposed(), [(1, 5_000, Outcome::Cancelled), (9_000, 10_000, Outcome::Cancelled)]);
+
+    bench.commit();
+    assert_eq!(change(&mut bench, true).len(), 6_000);
+    assert_eq!(bench.proposed(), [(0, 1, Outcome::Cancelled)]);
 }
 
 #[test]

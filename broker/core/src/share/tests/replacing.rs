@@ -28,7 +28,7 @@ fn job(offset: i64) -> NewRecord {
 }
 
 fn replacement(offset: i64) -> Bytes {
-    named::unwrap(&named::encode_replacement(&job(offset))).expect("the prefix")
+    named::unwrap(&named::encode_replacement(&[job(offset)])).expect("the prefix")
 }
 
 impl Partition {

@@ -84,7 +84,7 @@ struct Appending {
     /// The time that this broker gave its records, in milliseconds since 1970.
     append_time: Option<i64>,
     volume: Volume,
-    /// The job that the batch has replaced.
+    /// The jobs that the batch has replaced.
     replaced: Option<Repeats>,
 }
 

@@ -3,7 +3,7 @@
 
 use std::future::ready;
 
-use broker_core::record::named::{self, BatchIds, NAMED_RECORDS_MAX, Repeats};
+use broker_core::record::named::{self, BatchIds, NAMED_RECORDS_MAX};
 use broker_core::record::{CheckedBatch, Compression, RecordRules, Validated, now_ms};
 use broker_core::service::{PartitionError, Pending};
 use bytes::Bytes;
@@ -63,10 +63,10 @@ pub(super) async fn start(
     let allowed = producing.authorizer.group(Operation::Read, topic);
     allowed.map_err(|denied| Refused::new(error_code::of_denied(denied), &denied))?;
 
-    let (produced, earlier) =
+    let (produced, replaced) =
         backend.replace_job(topic, partition, (batch, ids), timeout).await.map_err(refused)?;
     let pending: Pending = Box::pin(ready(Ok(produced)));
-    Ok(Appending { pending, append_time, volume, replaced: earlier.map(|earlier| Repeats([earlier].into())) })
+    Ok(Appending { pending, append_time, volume, replaced })
 }
 
 fn refused(error: PartitionError) -> Refused {
@@ -80,7 +80,7 @@ fn refused(error: PartitionError) -> Refused {
 fn invalid_ids() -> Refused {
     let why = format!(
         "a batch with deduplication ids must be uncompressed, and have at most {NAMED_RECORDS_MAX} records with \
-         different ids, or one record if it is a replacement"
+         different ids"
     );
     Refused::new(ResponseError::InvalidRecord, &why)
 }

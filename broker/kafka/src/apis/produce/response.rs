@@ -43,7 +43,7 @@ pub(crate) struct Acknowledged {
     /// The time that this broker gave its records, in milliseconds since 1970. `None` if they have the producer's times.
     /// If the batch was a repeated one, the log has the time of the first.
     pub(crate) append_time: Option<i64>,
-    /// The job that the batch has replaced. Versions below 9 do not have it.
+    /// The jobs that the batch has replaced. Versions below 9 do not have them.
     pub(crate) replaced: Option<Repeats>,
 }
 

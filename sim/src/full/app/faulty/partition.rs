@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use broker_core::partition::{AgeProducers, Answer, BatchRead, BeginPass, Keep, PartitionMachine};
 use broker_core::record::named::{BatchIds, original_offset};
-use broker_core::record::{LeaderEpoch, patch};
+use broker_core::record::{HEADER_BYTES, LeaderEpoch, patch};
 use broker_core::service::ReadLimit;
 use broker_core::share::{GroupLedger, RecordState, Settle, Transition};
 use bytes::Bytes;
@@ -90,7 +90,19 @@ impl LogMachine for FaultyPartition {
     }
 
     fn appended(&mut self, id: LogId, body: &Body) {
-        self.real.appended(id, body);
+        match body {
+            Body::Batch(batch)
+                if self.mutant == Mutant::SeveralReplacementsCancelNothing
+                    && BatchIds::of(batch).is_some_and(|ids| ids.is_replacement())
+                    && records_of(batch).is_ok_and(|records| records.len() > 1) =>
+            {
+                // The base sequence becomes that of an ordinary named batch.
+                let mut named = batch.to_vec();
+                named[HEADER_BYTES - 5] += 1;
+                self.real.appended(id, &Body::Batch(named.into()));
+            }
+            _ => self.real.appended(id, body),
+        }
         self.note_end();
     }
 

@@ -30,9 +30,10 @@ fn job(id: &str, number: u64) -> NewRecord {
     job
 }
 
-/// The batch that replaces the job with this id.
-pub(crate) fn replacement(id: &str, number: u64) -> Bytes {
-    named::unwrap(&named::encode_replacement(&job(id, number))).expect("the batch has its prefix")
+/// The batch that replaces the jobs with these ids.
+pub(crate) fn replacement(ids: &[String], number: u64) -> Bytes {
+    let jobs: Vec<_> = ids.iter().map(|id| job(id, number)).collect();
+    named::unwrap(&named::encode_replacement(&jobs)).expect("the batch has its prefix")
 }
 
 /// The batch with which a redrive sends the job at `original` again.

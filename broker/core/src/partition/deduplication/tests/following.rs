@@ -30,7 +30,7 @@ fn job_at(id: &str, timestamp_ms: i64) -> NewRecord {
 }
 
 fn replacement(job: &NewRecord) -> Bytes {
-    named::unwrap(&named::encode_replacement(job)).expect("the prefix")
+    named::unwrap(&named::encode_replacement(std::slice::from_ref(job))).expect("the prefix")
 }
 
 fn ids_of(batch: &Bytes) -> BatchIds {
@@ -229,13 +229,32 @@ fn a_replacement_cancels_the_earlier_job_and_takes_its_id_in_one_entry() {
 }
 
 #[test]
+fn one_entry_replaces_several_jobs_and_its_permit_covers_no_part_of_them() {
+    let mut log = Log::queue(LEVEL_14, "abc");
+    let jobs = ["c", "new", "a"].map(|id| job_at(id, 5_000));
+    let new = named::unwrap(&named::encode_replacement(&jobs)).expect("the prefix");
+    let permit = log.permit(&new).expect("the only permit");
+    assert_eq!(permit.earlier().map(Offset::as_i64).collect::<Vec<_>>(), [2, 0]);
+    assert!(log.permit(&replacement(&jobs[2])).is_none());
+    assert!(!log.commit(replacement(&jobs[0])));
+
+    assert!(log.commit(new.clone()));
+    log.reload();
+    let states = [0, 1, 2].map(|offset| log.record_state(offset));
+    assert_eq!(states, [RecordState::Cancelled, RecordState::Available(0), RecordState::Cancelled]);
+    assert_eq!(jobs.map(|job| log.first(job).map(|first| first.offset)), [3, 4, 5].map(Some));
+    assert_eq!(log.machine.state().stored_replacements(&ids_of(&new), Some(NOW)), [0, 1, 2]);
+}
+
+#[test]
 fn a_replacement_is_a_repeat_only_with_the_same_headers_and_while_its_job_keeps_its_time() {
     let to = |address: &str, timestamp_ms| {
         let mut job = job_at("a", timestamp_ms);
         job.headers.push(("to".to_owned(), Some(address.into())));
         replacement(&job)
     };
-    let is_repeat = |log: &Log, batch| log.machine.state().has_replacement(&ids_of(&batch), Some(NOW));
+    let is_repeat =
+        |log: &Log, batch| log.machine.state().stored_replacements(&ids_of(&batch), Some(NOW)) == [0];
 
     let mut log = Log::queue(LEVEL_14, "a");
     let _permit = log.permit(&to("old", 5_000));

@@ -108,10 +108,8 @@ impl Book {
         let mut tallies = self.tallies.values().next_back().cloned().unwrap_or_default();
         let found = ledger.group(0).map(Tally::of);
 
-        if let Some((_, earlier)) = self.note_ids(batch)?.pop()
-            && let Some(tally) = tallies.get_mut(&0)
-        {
-            let EarlierJob { offset, is_remembered } = earlier;
+        for (_, EarlierJob { offset, is_remembered }) in self.note_ids(batch)? {
+            let Some(tally) = tallies.get_mut(&0) else { break };
             let of = Subscription { group: 0, reset: tally.reset };
             // The leader repeats the cancellation, perhaps after a reset.
             self.to_cancel.insert((0, offset));
