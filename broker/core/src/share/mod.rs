@@ -19,7 +19,8 @@
 //!
 //! The order by key is soft state: the leader reads the keys of the unfinished records, and offers only the first
 //! record of each key. Changes are committed in their order, so a committed lock proves that the key's earlier records
-//! are finished. The keys take turns, and a failed record can hold its key.
+//! are finished. The keys take turns, and a failed record can hold its key. Only a receive from a FIFO queue of SQS
+//! also locks the next records of a key, which then gets no turn until all those locks have ended.
 //!
 //! A backoff, a release with a delay and a timestamp in the future all give a record a [`Delay`], which is a change like the others.
 //! So a new leader knows all times without reading a record. Coming due writes nothing.

@@ -20,7 +20,7 @@ const READ_BYTES_MIN: usize = 64 << 10;
 const READ_BYTES_MAX: usize = 1 << 20;
 /// The most reads for one call. They pass a few million blocked records, and the next call continues.
 const READS_MAX: usize = 256;
-/// The most reads with which a call looks for further keys although a record is ready.
+/// The most reads with which a call looks for further keys or for followers, although a record is ready.
 const READS_AHEAD_MAX: usize = 16;
 
 impl ShareRuntime {
@@ -48,6 +48,7 @@ impl ShareRuntime {
         limit: AcquireLimit,
     ) -> Result<Acquired, PartitionError> {
         let purpose = if limit.records == 0 { Purpose::Count } else { Purpose::Deliver };
+        let followers = limit.with_followers.then_some(Purpose::Followers);
         let mut read_bytes = READ_BYTES_MIN;
         let mut reading = None;
         let mut scan = None;
@@ -65,8 +66,9 @@ impl ShareRuntime {
                 }
 
                 // While another request reads ahead, this one delivers what is known.
+                let mut purposes = followers.into_iter().chain([Purpose::ReadAhead]);
                 if reads_ahead > 0
-                    && let Some(ahead) = leader.next_scan(group, &view, Purpose::ReadAhead)
+                    && let Some(ahead) = purposes.find_map(|purpose| leader.next_scan(group, &view, purpose))
                     && let Some(guard) = reading.take().or_else(|| signals.reading.try_lock().ok())
                 {
                     reading = Some(guard);

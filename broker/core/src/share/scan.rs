@@ -40,6 +40,8 @@ pub(super) enum Purpose {
     Deliver,
     /// A worker asks for records, and keys that are not known yet may have the next turn.
     ReadAhead,
+    /// A worker asks for a record with its followers, which may not be cached.
+    Followers,
     /// An operator asks how many records are blocked.
     Count,
 }

@@ -14,8 +14,14 @@ use crate::search::{examine, first_batch, is_quick};
 use crate::service::share::{AcquireLimit, LockOwner, ShareProgress};
 
 /// Locks nothing.
-const NO_RECORDS: AcquireLimit =
-    AcquireLimit { records: 0, is_strict: true, bytes: 1 << 20, is_first: true, lock: None };
+const NO_RECORDS: AcquireLimit = AcquireLimit {
+    records: 0,
+    is_strict: true,
+    bytes: 1 << 20,
+    is_first: true,
+    lock: None,
+    with_followers: false,
+};
 
 impl ShareRuntime {
     /// Delays the next records of a group that are not due, so that they count as delayed even while the group has no

@@ -138,7 +138,7 @@ pub(crate) async fn acknowledge(
     let error = error_of(&results.values().copied().collect::<Vec<_>>(), trouble);
 
     if let Some(most) = next.filter(|most| *most > 0 && error.is_none()) {
-        let wanted = LeaseRequest { topic: &name, consumer, most, wait, lock };
+        let wanted = LeaseRequest { topic: &name, consumer, most, wait, lock, with_followers: false };
         // The acknowledgements have taken effect, which any other status would deny.
         return Ok(lease::take(&gateway, &principal, wanted, Some(&results)).await.unwrap_or_else(|error| {
             let body = serde_json::json!({"results": results, "messages": [], "lease_error": error.message});

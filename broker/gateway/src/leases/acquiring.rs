@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::text;
-use broker_core::protocol::extensions::{LOCK_DURATION, MERGED_LEASES};
+use broker_core::protocol::extensions::{FOLLOWERS, LOCK_DURATION, MERGED_LEASES};
 use broker_core::service::TopicInfo;
 use broker_core::service::share::NO_SESSION;
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic, ShareFetchRequest};
@@ -93,6 +93,7 @@ impl Gateway {
         queue: Queue<'_>,
         most: usize,
         lock: Option<Duration>,
+        with_followers: bool,
     ) -> Round {
         let (owner, topic) = (Uuid::new_v4(), queue.topic.id);
         let mut round =
@@ -115,6 +116,7 @@ impl Gateway {
                 .with_batch_size(missing as i32)
                 .with_unknown_tagged_fields([MERGED_LEASES.flag()].into());
             request.unknown_tagged_fields.extend(lock.map(|lock| LOCK_DURATION.request(&lock)));
+            request.unknown_tagged_fields.extend(with_followers.then(|| FOLLOWERS.flag()));
             let within = if first_locked.is_some() { DISPLAY_TIMEOUT } else { LEADER_TIMEOUT };
             let response = match self.share_fetch(queue, leader, &request, within).await {
                 Ok(response) => response,

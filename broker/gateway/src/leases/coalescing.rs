@@ -46,6 +46,7 @@ struct LeaseKey {
     consumer: String,
     client: ClientKey,
     lock: Option<Duration>,
+    with_followers: bool,
 }
 
 struct Lease {
@@ -93,7 +94,8 @@ impl Part for Lease {
         Box::pin(async move {
             let wanted = parts.iter().map(|part| part.most);
             let queue = Queue { topic: &parts[parts.len() - 1].topic, consumer: &key.consumer };
-            split(gateway.acquire(&key.client, queue, wanted.clone().sum(), key.lock).await, wanted)
+            let most = wanted.clone().sum();
+            split(gateway.acquire(&key.client, queue, most, key.lock, key.with_followers).await, wanted)
         })
     }
 
@@ -199,11 +201,20 @@ impl Leases {
         (topic, consumer): (&Arc<TopicInfo>, &str),
         most: usize,
         lock: Option<Duration>,
+        with_followers: bool,
     ) -> Round {
-        let key =
-            || LeaseKey { topic: topic.id, consumer: consumer.to_owned(), client: client.clone(), lock };
+        // A shared round would deal the messages of one key to several workers.
+        let with_followers = with_followers && most > 1;
+        let key = || LeaseKey {
+            topic: topic.id,
+            consumer: consumer.to_owned(),
+            client: client.clone(),
+            lock,
+            with_followers,
+        };
         let lease = || Lease { topic: topic.clone(), most };
         if most <= SHARED_MESSAGES
+            && !with_followers
             && let Some(round) = self.leases.run(self, key(), lease()).await.flatten()
         {
             return round;

@@ -65,6 +65,7 @@ pub(crate) async fn lease(
         most: query.number("max", 1..=MESSAGES_MAX)?.unwrap_or(1),
         wait: wait(&query)?,
         lock: lock(&query)?,
+        with_followers: false,
     };
     take(&gateway, &principal, wanted, None).await
 }
@@ -93,7 +94,14 @@ pub(crate) async fn lease_by_priority(
     let mut permit = None;
     loop {
         for name in &names {
-            let wanted = LeaseRequest { topic: name, consumer: name, most, wait: Duration::ZERO, lock };
+            let wanted = LeaseRequest {
+                topic: name,
+                consumer: name,
+                most,
+                wait: Duration::ZERO,
+                lock,
+                with_followers: false,
+            };
             if let Some(taken) = gateway.take(&principal, wanted).await? {
                 return respond(&gateway, &principal, wanted, taken, None, Some(name)).await;
             }

@@ -43,6 +43,8 @@ pub struct LeaseRequest<'a> {
     pub wait: Duration,
     /// How long the locks last, in place of the group's duration.
     pub lock: Option<Duration>,
+    /// Whether an ordered group may return several messages of one key.
+    pub with_followers: bool,
 }
 
 /// Messages that are locked for a worker. Pass them to [`Leases::hand_out`].
@@ -68,7 +70,7 @@ impl Leases {
         principal: &Principal,
         wanted: LeaseRequest<'_>,
     ) -> Result<Option<Taken>, HttpError> {
-        let LeaseRequest { topic: name, consumer, lock, .. } = wanted;
+        let LeaseRequest { topic: name, consumer, lock, with_followers, .. } = wanted;
         let group_limit = self.backend.max_fetch_records(consumer);
         let most = group_limit.map_or(wanted.most, |limit| wanted.most.min(limit as usize));
 
@@ -93,7 +95,7 @@ impl Leases {
 
             let begun = Instant::now();
             let Round { acquired, lock_ms, failed, turn } =
-                self.acquire_shared(&client, (&topic, consumer), most, lock).await;
+                self.acquire_shared(&client, (&topic, consumer), most, lock, with_followers).await;
             let Acquired { jobs, bytes, unused, unreadable } = acquired;
             if !jobs.is_empty() {
                 return Ok(Some(Taken { topic, jobs, turn, lock_ms, bytes, unused }));

@@ -54,7 +54,14 @@ async fn a_message_that_is_locked_for_a_worker_who_has_left_goes_back_without_a_
     assert_eq!(server.post("/topics/lines/messages", "job").await.0, 201);
     let leases = Leases::new(server.gateway.clone());
     let lock = Some(Duration::from_secs(3600));
-    let wanted = LeaseRequest { topic: "lines", consumer: "workers", most: 1, wait: DEADLINE, lock };
+    let wanted = LeaseRequest {
+        topic: "lines",
+        consumer: "workers",
+        most: 1,
+        wait: DEADLINE,
+        lock,
+        with_followers: false,
+    };
 
     // The worker leaves after its round has begun, and before the round can ask a leader.
     let turns = server.gateway.reading.acquire(&Principal::Node.client(), LIMITS.readers).await;
@@ -79,7 +86,14 @@ async fn four_receipts(server: &Server, leases: &Leases) -> Vec<Receipt> {
 
     let mut receipts = Vec::new();
     for most in [1, 1, 2] {
-        let wanted = LeaseRequest { topic: "lines", consumer: "workers", most, wait: DEADLINE, lock: None };
+        let wanted = LeaseRequest {
+            topic: "lines",
+            consumer: "workers",
+            most,
+            wait: DEADLINE,
+            lock: None,
+            with_followers: false,
+        };
         let taken = leases.take(&Principal::Node, wanted).await.expect("a response").expect("messages");
         receipts.extend(taken.jobs.iter().map(|job| job.receipt));
     }

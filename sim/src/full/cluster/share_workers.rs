@@ -88,6 +88,7 @@ impl Cluster {
             bytes: rng.below(most * 100) as usize,
             is_first: rng.chance(900),
             lock,
+            with_followers: false,
         };
         self.remote(
             Call::Request,

@@ -91,7 +91,14 @@ impl Twin {
     ) -> Option<()> {
         let start = ShareStart { reset: 1, at: StartAt::Earliest };
         let queue = runtime.open(WORKERS, start, policy(), AutoOffsetReset::Earliest);
-        let limit = AcquireLimit { records: 1, is_strict: true, bytes: 1 << 20, is_first: true, lock: None };
+        let limit = AcquireLimit {
+            records: 1,
+            is_strict: true,
+            bytes: 1 << 20,
+            is_first: true,
+            lock: None,
+            with_followers: false,
+        };
         let offsets = queue.acquire(owner, limit).await.ok()?.records.pop()?.offsets;
 
         self.record.borrow_mut().delivered(group, offsets.start, runtime.epoch());

@@ -34,6 +34,8 @@ const STATE_BYTES_MAX: usize = 12 << 20;
 
 /// ShareFetch: the request serves several workers, and its sender has applied `share.fetch.max.records` to each.
 pub const MERGED_LEASES: Extension<()> = Extension::new(10_009);
+/// ShareFetch: see [`with_followers`](crate::service::share::AcquireLimit::with_followers).
+pub const FOLLOWERS: Extension<()> = Extension::new(10_120);
 /// ShareFetch, or a partition with renewals: how long the locks last.
 pub const LOCK_DURATION: Extension<Millis<LOCK_MS_MAX>> = Extension::new(10_050);
 /// A partition with acknowledgements: the leader epoch in which the records were acquired.

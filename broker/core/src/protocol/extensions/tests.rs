@@ -59,6 +59,7 @@ fn every_extension_keeps_its_tag_and_its_bytes() {
     let key = r#"{"access_key_id":"K","created_ms":5,"user":"ann"}"#;
 
     check(MERGED_LEASES, 10_009, "", "");
+    check(FOLLOWERS, 10_120, "", "");
     check(LEASE_EPOCH, 10_002, [0, 0, 0, 3], "");
     check(LOCK_OWNER, 10_052, "ann", "");
     check(RENEWAL_FORBIDDEN, 10_053, "", "");

@@ -134,6 +134,9 @@ pub struct AcquireLimit {
     /// How long the locks last, in place of the group's lock duration. They then expire without backoff. Needs feature
     /// level 14.
     pub lock: Option<Duration>,
+    /// Whether an ordered group adds the *followers* of a record, which are the next records of its key. The key stays
+    /// blocked until all their locks have ended. Needs feature level 15.
+    pub with_followers: bool,
 }
 
 /// Consecutive records that are locked now.

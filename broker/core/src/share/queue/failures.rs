@@ -92,6 +92,11 @@ impl Queue {
 
     /// Ends a delivery for an operator. The record is due at once, even if this was its last delivery.
     pub(super) fn interrupt(&mut self, offsets: Range<Offset>, lock: Lock) {
+        // No worker has the record yet, and its followers must not be delivered without the record.
+        if lock.is_undelivered() && lock.key.is_some() {
+            return;
+        }
+
         if lock.blames_owner() && lock.delivery_count < DELIVERIES_MAX {
             self.unlock(offsets, Outcome::Deferred(Delay { failures: lock.delivery_count, due_ms: 0 }));
         } else {

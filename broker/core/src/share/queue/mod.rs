@@ -14,6 +14,7 @@ mod lock_limit;
 mod lock_table;
 mod locks;
 mod order;
+mod overtakers;
 mod remembered;
 mod replacements;
 mod rotation;

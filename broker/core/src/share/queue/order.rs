@@ -2,13 +2,13 @@
 //! retention and the other operations treat it like any other record. [`Order`] only says which available records may
 //! be delivered.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use tokio::sync::{Mutex, Notify};
 
 use super::locks::{Lock, Standing};
+use super::overtakers::Overtakers;
 use super::rotation::Rotation;
 use super::{END, Queue};
 use crate::record::{HEADER_BYTES, Offset};
@@ -22,6 +22,9 @@ use crate::share::settle::COMMIT_TIMEOUT;
 use crate::share::stored_locks::OwnDeadline;
 use crate::share::turns::Turns;
 
+/// The most followers of one record. With the record, they fill a response of SQS.
+const FOLLOWERS_MAX: usize = 9;
+
 #[derive(Debug, Default)]
 pub(in crate::share) struct Order {
     /// The keys of all unfinished records before this offset are known.
@@ -31,8 +34,7 @@ pub(in crate::share) struct Order {
     pub(super) ready: Turns,
     /// How many available records are blocked.
     pub(super) blocked_available: u64,
-    /// The running jobs that began before the group was ordered, and have overtaken an earlier record of their key.
-    pub(super) overtakers: BTreeMap<Offset, KeyHash>,
+    overtakers: Overtakers,
     /// Before this offset, a running job may have a key that is not known yet.
     unknown_end: Offset,
     pub(super) bodies: Bodies,
@@ -60,8 +62,12 @@ impl Order {
         for free in self.keys.blocked().gaps(&known) {
             self.ready.push(free);
         }
-        for key in self.overtakers.values() {
-            self.ready.remove(&self.keys.first_of(*key).map_or(END..END, |first| first..first.plus(1)));
+        if self.overtakers.is_empty() {
+            return;
+        }
+
+        for key in self.keys.keys_within(known).filter(|key| self.overtakers.blocks(*key)) {
+            self.ready.remove(&self.keys.first_of(key).map_or(END..END, |first| first..first.plus(1)));
         }
     }
 
@@ -91,14 +97,12 @@ impl Order {
     }
 
     /// Gives a turn to an available record that is not blocked, unless a later record of its key is running.
-    fn give_turn(&mut self, offset: Offset) {
-        if !self.is_overtaken(offset) {
+    pub(super) fn give_turn(&mut self, offset: Offset) {
+        let is_overtaken = !self.overtakers.is_empty()
+            && self.keys.key_at(offset).is_some_and(|key| self.overtakers.blocks(key));
+        if !is_overtaken {
             self.ready.push(offset..offset.plus(1));
         }
-    }
-
-    fn is_overtaken(&self, offset: Offset) -> bool {
-        self.overtakers.values().any(|key| self.keys.first_of(*key) == Some(offset))
     }
 
     fn blocked_within(&self, offsets: &Range<Offset>) -> u64 {
@@ -112,7 +116,15 @@ impl Queue {
         let unknown = self.locks.iter().rfind(|(_, lock)| lock.key.is_none());
         let unknown_end = unknown.map_or(Offset::ZERO, |(offsets, _)| offsets.end);
         let signals = self.signals().cloned().unwrap_or_default();
-        self.order = Some(Box::new(Order { unknown_end, signals, ..Order::default() }));
+
+        // Any running job may be a follower, which must block its key before the group has read that far.
+        let mut overtakers = Overtakers::default();
+        for (offsets, lock) in self.locks.iter() {
+            let Some(key) = lock.key else { continue };
+            each(offsets).for_each(|offset| overtakers.insert(offset, key));
+        }
+
+        self.order = Some(Box::new(Order { overtakers, unknown_end, signals, ..Order::default() }));
         self.rotation = Rotation::default();
     }
 
@@ -153,6 +165,23 @@ impl Queue {
         })
     }
 
+    /// The available records that may be locked together with a ready record, in their order. A queue that holds its
+    /// failed jobs has no followers, because they would run after a failure.
+    fn followers_of(&self, first: Offset) -> impl Iterator<Item = Offset> {
+        let keys = self.order.as_ref().map(|order| &order.keys).filter(|_| !self.holds_failed());
+        let ranges = keys.and_then(|keys| Some(keys.ranges_of(keys.key_at(first)?))).into_iter().flatten();
+
+        let later = ranges.flat_map(|offsets| each(&offsets)).skip(1);
+        later.take(FOLLOWERS_MAX).take_while(|offset| self.available.contains_key(offset))
+    }
+
+    /// The first record that is not cached, among the record whose turn it is and its followers.
+    pub(super) fn first_uncached_of_turn(&self) -> Option<Offset> {
+        let bodies = &self.order.as_ref()?.bodies;
+        let first = self.next_turn()?;
+        std::iter::once(first).chain(self.followers_of(first)).find(|offset| bodies.get(*offset).is_none())
+    }
+
     /// Locks the records whose turn it is, as far as they are cached and before `end`. They are not delivered until
     /// [`deliver`](Self::deliver) is called with the same ticket. An expired record passes its turn on.
     pub(in crate::share) fn acquire_ready(
@@ -167,45 +196,56 @@ impl Queue {
         let mut records = Vec::new();
         let mut bytes = 0;
 
-        while let Some(order) = &self.order
-            && let Some(offset) = self.next_turn().filter(|first| *first < end)
-            && !self.reserved.contains_key(&offset)
-            && let Some(body) = order.bodies.get(offset)
+        'turns: while let Some(order) = &self.order
+            && let Some(first) = self.next_turn()
         {
-            if expiry.is_some_and(|expiry| expiry.has_passed(body.timestamp_ms)) {
-                self.expire(offset..offset.plus(1));
-                continue;
-            }
+            let key = order.keys.key_at(first);
+            let followers: Vec<_> =
+                if limit.with_followers { self.followers_of(first).collect() } else { Vec::new() };
 
-            let failures = self.available.get(&offset).copied().expect("a ready record is available");
-            let is_first = limit.is_first && records.is_empty();
-            bytes += body.bytes.len() + HEADER_BYTES;
-            let is_full = self.room() == 0 || records.len() as u64 >= limit.records;
-            if is_full || !is_first && (bytes > limit.bytes || self.is_last_delivery(failures)) {
-                break;
-            }
+            for offset in std::iter::once(first).chain(followers) {
+                let body = self.order.as_ref().and_then(|order| order.bodies.get(offset));
+                let body = body.filter(|_| offset < end && !self.reserved.contains_key(&offset));
+                let Some(body) = body.cloned() else {
+                    if offset == first { break 'turns } else { continue 'turns }
+                };
 
-            let offsets = offset..offset.plus(1);
-            let lock = Lock {
-                owner,
-                deadline: now.time.after(COMMIT_TIMEOUT),
-                own_deadline: OwnDeadline::after(now, limit.lock),
-                delivery_count: failures.saturating_add(1),
-                key: order.keys.key_at(offset),
-                standing: Standing::Undelivered(ticket),
-            };
-            records.push((offset, body.clone()));
-            acquired
-                .records
-                .push(AcquiredRecords { offsets: offsets.clone(), delivery_count: lock.delivery_count });
+                if expiry.is_some_and(|expiry| expiry.has_passed(body.timestamp_ms)) {
+                    self.expire(offset..offset.plus(1));
+                    continue 'turns;
+                }
 
-            self.take(&offsets);
-            self.locks.insert(offsets.clone(), lock);
-            self.store_lock(offsets, Some(lock));
+                let failures = self.available.get(&offset).copied().expect("the record is available");
+                let is_first = limit.is_first && records.is_empty();
+                bytes += body.bytes.len() + HEADER_BYTES;
+                let is_full = self.room() == 0 || records.len() as u64 >= limit.records;
+                if is_full || !is_first && (bytes > limit.bytes || self.is_last_delivery(failures)) {
+                    break 'turns;
+                }
 
-            acquired.is_alone = self.is_last_delivery(failures);
-            if acquired.is_alone {
-                break;
+                let offsets = offset..offset.plus(1);
+                let lock = Lock {
+                    owner,
+                    deadline: now.time.after(COMMIT_TIMEOUT),
+                    own_deadline: OwnDeadline::after(now, limit.lock),
+                    delivery_count: failures.saturating_add(1),
+                    key,
+                    standing: Standing::Undelivered(ticket),
+                };
+                self.lock_in_order(offset, lock, offset != first);
+                acquired.records.push(AcquiredRecords { offsets, delivery_count: lock.delivery_count });
+
+                // A gateway may be unable to decompress a whole batch, and would then deliver only the followers.
+                let ends_key = body.is_whole_batch;
+                records.push((offset, body));
+
+                acquired.is_alone = self.is_last_delivery(failures);
+                if acquired.is_alone {
+                    break 'turns;
+                }
+                if ends_key {
+                    break;
+                }
             }
         }
 
@@ -213,6 +253,17 @@ impl Queue {
         acquired.records.sort_unstable_by_key(|record| record.offsets.start);
         acquired.batches = bodies::batches(&records);
         acquired
+    }
+
+    fn lock_in_order(&mut self, offset: Offset, lock: Lock, is_follower: bool) {
+        if let (Some(order), Some(key), true) = (&mut self.order, lock.key, is_follower) {
+            order.overtakers.insert(offset, key);
+        }
+
+        let offsets = offset..offset.plus(1);
+        self.take(&offsets);
+        self.locks.insert(offsets.clone(), lock);
+        self.store_lock(offsets, Some(lock));
     }
 
     /// Lets the next record of each key follow records that are finished.
@@ -231,8 +282,7 @@ impl Queue {
     /// Lets the earlier records run that these records have overtaken. Their locks have ended.
     pub(super) fn end_overtaking(&mut self, offsets: &Range<Offset>) {
         let Some(order) = &mut self.order else { return };
-        while let Some((&offset, &key)) = order.overtakers.range(offsets.clone()).next() {
-            order.overtakers.remove(&offset);
+        while let Some(key) = order.overtakers.remove_first(offsets) {
             if let Some(first) = order.keys.first_of(key).filter(|first| self.available.contains_key(first)) {
                 order.give_turn(first);
             }
@@ -247,7 +297,7 @@ impl Queue {
 
         for (offsets, lock) in self.locks.overlapping(&passed) {
             if let Some(key) = lock.key {
-                order.add_running(offsets.start.max(passed.start), key);
+                each(&overlap(offsets, &passed)).for_each(|offset| order.add_running(offset, key));
             }
         }
     }
@@ -312,6 +362,7 @@ impl Queue {
         let Some(order) = &self.order else { return };
         order.keys.check_invariants();
         order.ready.check_invariants();
+        order.overtakers.check_invariants();
 
         let mut ready = rangemap::RangeSet::new();
         let mut blocked = 0;
@@ -320,9 +371,11 @@ impl Queue {
                 if blocker.is_some() { blocked += count(&part) } else { ready.insert(part) }
             }
         }
-        for (offset, key) in &order.overtakers {
-            assert!(self.locks.contains_key(offset), "an overtaker is running");
-            ready.remove(order.keys.first_of(*key).map(|first| first..first.plus(1)).expect("it has a key"));
+        for (offset, key) in order.overtakers.iter() {
+            assert!(self.locks.contains_key(&offset), "an overtaker is running");
+            if let Some(first) = order.keys.first_of(key) {
+                ready.remove(first..first.plus(1));
+            }
         }
         assert_eq!(ready, order.ready.ascending().collect(), "the ready records");
         assert_eq!(blocked, order.blocked_available, "the count of blocked records");
@@ -336,4 +389,8 @@ impl Queue {
             );
         }
     }
+}
+
+fn each(offsets: &Range<Offset>) -> impl Iterator<Item = Offset> + use<> {
+    (offsets.start.as_i64()..offsets.end.as_i64()).map(Offset::new)
 }

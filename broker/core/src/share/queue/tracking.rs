@@ -26,6 +26,7 @@ impl Queue {
                 return order.bodies.get(next).is_none().then_some((next, SCAN_RECORDS_MAX));
             }
             (Purpose::Deliver, None) => true,
+            (Purpose::Followers, _) => return Some((self.first_uncached_of_turn()?, SCAN_RECORDS_MAX)),
             (Purpose::ReadAhead | Purpose::Count, _) => order.ready.records() < READY_MAX,
         };
 
@@ -133,7 +134,7 @@ impl Queue {
 
         self.unseen = self.unseen.max(offsets.end);
         if blocked == 0 {
-            order.ready.push(offsets);
+            order.give_turn(offset);
         }
         if let Some(body) = body.filter(|_| blocked <= CACHED_PER_RANGE && order.bodies.bytes() < cache_bytes)
         {

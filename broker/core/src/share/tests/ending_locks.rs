@@ -6,7 +6,7 @@ use crate::service::share::LockEnd;
 const WITH_BACKOFF: SharePolicy = SharePolicy { retry_backoff: Duration::from_secs(60), ..POLICY };
 
 impl Bench {
-    fn end_locks(&mut self, range: Range<i64>, end: LockEnd) -> u64 {
+    pub(super) fn end_locks(&mut self, range: Range<i64>, end: LockEnd) -> u64 {
         let records = self.leader.change(self.of.group, |queue| queue.end_locks(&offsets(range), end));
         self.commit();
         records.expect("the group has begun")

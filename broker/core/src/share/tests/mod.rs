@@ -4,6 +4,7 @@ mod confirming;
 mod delays;
 mod due;
 mod ending_locks;
+mod followers;
 mod handover;
 mod jobs;
 mod letters;
@@ -77,7 +78,14 @@ fn batch(range: Range<i64>) -> Bytes {
 }
 
 fn strictly(records: u64) -> AcquireLimit {
-    AcquireLimit { records, is_strict: true, bytes: 1 << 20, is_first: true, lock: None }
+    AcquireLimit {
+        records,
+        is_strict: true,
+        bytes: 1 << 20,
+        is_first: true,
+        lock: None,
+        with_followers: false,
+    }
 }
 
 /// The first offset, the last one and the delivery count of each range.

@@ -39,7 +39,7 @@ impl Bench {
     }
 
     /// Reads as the runtime does. Returns whether there was something to read.
-    fn scan(&mut self, purpose: Purpose) -> bool {
+    pub(super) fn scan(&mut self, purpose: Purpose) -> bool {
         self.leader.start_at(7, self.view.log_start);
         let Some((wanted, most)) = self.leader.next_scan(7, &self.view, purpose) else { return false };
 
@@ -64,6 +64,11 @@ impl Bench {
     /// Delivers up to so many records, and returns their offsets.
     pub(super) fn take(&mut self, owner: LockOwner, records: u64) -> Vec<i64> {
         let locked = self.lock_next(owner, records);
+        self.deliver(locked)
+    }
+
+    /// Commits the locks of these records, and returns their offsets.
+    pub(super) fn deliver(&mut self, locked: Option<(Acquired, u64)>) -> Vec<i64> {
         self.commit();
         let Some((mut acquired, ticket)) = locked else { return Vec::new() };
         self.leader.change(7, |queue| queue.deliver(self.now, (ticket, None), &mut acquired.records));

@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use broker_core::service::share::LONGEST_LOCK;
 use broker_gateway::leases::{LeaseRequest, Taken};
+use broker_queues::FIFO_SUFFIX;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -70,6 +71,7 @@ pub(crate) async fn receive(call: &Call, request: ReceiveRequest) -> Result<Rece
         most,
         wait: wait.saturating_sub(begun.elapsed()),
         lock: Some(lock.unwrap_or_else(|| settings.visibility_timeout())),
+        with_followers: settings.is_fifo() && name.ends_with(FIFO_SUFFIX),
     };
 
     let taken = match timeout_at(begun + wait + GRACE, call.leases.take(&call.principal, wanted)).await {

@@ -9,7 +9,7 @@ mod acquiring;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_core::protocol::extensions::{JOB_QUERY, LIST_JOBS, LOCK_DURATION, MERGED_LEASES};
+use broker_core::protocol::extensions::{FOLLOWERS, JOB_QUERY, LIST_JOBS, LOCK_DURATION, MERGED_LEASES};
 use broker_core::record::Offset;
 use broker_core::service::share::{AcquireLimit, Acquired};
 use bytes::Bytes;
@@ -18,8 +18,8 @@ use kafka_protocol::messages::share_fetch_response::{
     ShareFetchableTopicResponse,
 };
 use kafka_protocol::messages::{ApiKey, ShareFetchRequest};
-use manager_metadata::TopicId;
 use manager_metadata::access::{Operation, QuotaKind};
+use manager_metadata::{FeatureLevel, TopicId};
 use tokio::time::Instant;
 
 use self::acquiring::{Acquiring, Slot};
@@ -124,6 +124,8 @@ async fn fetch(
         bytes: usize::try_from(request.max_bytes).unwrap_or(0).min(most).min(MAX_BYTES),
         is_first: true,
         lock: if consumer.session.is_none() { own_lock_duration(request)? } else { None },
+        with_followers: FOLLOWERS.is_in(&request.unknown_tagged_fields)
+            && call.backend().feature_level() >= FeatureLevel::SAFE_QUEUES,
     };
 
     named.retain(|named| !named.batches.is_empty());
