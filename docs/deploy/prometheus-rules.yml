@@ -252,6 +252,7 @@ groups:
         expr: |
           min by (job, group, topic) (min_over_time(flotilla_share_group_waiting_records[5m]))
             > max by (job, group, topic) (max_over_time(flotilla_share_group_waiting_records[5m] offset 10m))
+            unless on (job, group, topic) max_over_time(flotilla_share_group_throttled[5m]) == 1
         for: 10m
         keep_firing_for: 1m
         labels: { severity: warning }
@@ -259,7 +260,9 @@ groups:
           summary: "{{ $value | humanize }} records of {{ $labels.topic }} are waiting for the share group {{ $labels.group }}, and the backlog keeps growing. Start or add workers, or delete the group if it is unused."
 
       - alert: FlotillaJobWaitingLong
-        expr: max by (job, group, topic) (flotilla_share_group_oldest_waiting_seconds) > 900
+        expr: |
+          max by (job, group, topic) (flotilla_share_group_oldest_waiting_seconds) > 900
+            unless on (job, group, topic) max_over_time(flotilla_share_group_throttled[5m]) == 1
         for: 5m
         keep_firing_for: 1m
         labels: { severity: warning }

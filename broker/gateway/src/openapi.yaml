@@ -718,6 +718,8 @@ paths:
                         at_blocked_limit: {$ref: '#/components/schemas/JobCounts/properties/at_blocked_limit'}
                         at_backoff_limit: {$ref: '#/components/schemas/JobCounts/properties/at_backoff_limit'}
                         at_lock_limit: {$ref: '#/components/schemas/JobCounts/properties/at_lock_limit'}
+                        at_rate_limit: {$ref: '#/components/schemas/JobCounts/properties/at_rate_limit'}
+                        at_running_limit: {$ref: '#/components/schemas/JobCounts/properties/at_running_limit'}
                         at_memory_limit: {$ref: '#/components/schemas/JobCounts/properties/at_memory_limit'}
                         awaits_promotion: {$ref: '#/components/schemas/JobCounts/properties/awaits_promotion'}
         '400': {$ref: '#/components/responses/Invalid'}
@@ -1999,6 +2001,8 @@ components:
         at_backoff_limit: {type: boolean, description: The same for the limit on jobs that are in backoff or held}
         at_memory_limit: {type: boolean, description: The same for the leader's memory limit for delayed jobs}
         at_lock_limit: {type: boolean, description: Whether the queue is stalled because the workers hold all its locks}
+        at_rate_limit: {type: boolean, description: Whether jobs wait because of the queue's `rate`}
+        at_running_limit: {type: boolean, description: Whether jobs wait because of the queue's `max_running`}
         awaits_promotion: {type: boolean, description: Whether a restore or a link keeps the jobs from workers}
     Records:
       description: The records of a share group. Null for other groups, and if a leader does not respond
@@ -2061,6 +2065,14 @@ components:
           type: integer
           description: 'The maximum wait after a failure. The wait doubles up to this limit. Default: 15 minutes'
         max_fetch: {type: integer, description: 'How many jobs one lease locks at most, or 0 for no limit. Default: 1'}
+        rate:
+          type: string
+          description: >-
+            The maximum rate at which all workers together get jobs, as in `10/s`, `1/m` or `500/h`. Default:
+            `unlimited`
+        max_running:
+          type: [integer, string]
+          description: 'How many jobs all workers together run at most, from 1 to 50000. Default: `unlimited`'
         ordered:
           type: boolean
           description: 'Whether the jobs of a key run one after the other. Default: only if the name ends in `.fifo`'

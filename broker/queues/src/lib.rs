@@ -32,6 +32,7 @@ pub use self::queue::attempts::Attempts;
 pub use self::queue::counts::{JobCounts, unfinished_jobs};
 pub use self::queue::create::{ExactQueue, FIFO_SUFFIX, NewQueue, OnFailure};
 pub use self::queue::describe::{Queue, QueueSettings};
+pub use self::queue::limits::MaxRunning;
 pub use self::queue::outlook::QueueOutlook;
 pub use self::queue::repeats::deletion_warning;
 pub use self::queue::retention::TopicChange;

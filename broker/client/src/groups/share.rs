@@ -73,6 +73,9 @@ pub fn total(partitions: impl IntoIterator<Item = ShareProgress>) -> ShareProgre
         is_at_backoff_limit: sum.is_at_backoff_limit || it.is_at_backoff_limit,
         is_at_memory_limit: sum.is_at_memory_limit || it.is_at_memory_limit,
         is_at_lock_limit: sum.is_at_lock_limit || it.is_at_lock_limit,
+        limits: it.limits,
+        is_at_rate_limit: sum.is_at_rate_limit || it.is_at_rate_limit,
+        is_at_running_limit: sum.is_at_running_limit || it.is_at_running_limit,
         behind_transaction: sum.behind_transaction.saturating_add(it.behind_transaction),
     })
 }

@@ -1,7 +1,8 @@
-//! The encoding of [`ShareProgress`] between brokers: one list each with the fields of feature levels 9, 10, 12, 13
-//! and 14. An older broker does not send the later lists, and ignores them.
+//! The encoding of [`ShareProgress`] between brokers: one list each with the fields of feature levels 9, 10, 12, 13,
+//! 14 and 15. An older broker does not send the later lists, and ignores them.
 
 use broker_core::service::share::ShareProgress;
+use manager_metadata::configs::DeliveryLimits;
 use serde::Serialize;
 
 type Counts = (Option<i64>, [u64; 6]);
@@ -9,6 +10,7 @@ type Delays = (u64, Option<i64>, bool, u64);
 type Setbacks = (u64, bool, bool, u64, Option<i64>, Option<i64>);
 type Order = (bool, u64, u64, bool, bool);
 type Holds = (u64, u64, u64, bool, bool, u64, bool, bool);
+type Limits = (DeliveryLimits, bool, bool);
 
 pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
     let counts = |it: ShareProgress| {
@@ -34,12 +36,14 @@ pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
             it.is_at_lock_limit,
         )
     };
+    let limits = |it: &ShareProgress| (it.limits, it.is_at_rate_limit, it.is_at_running_limit);
 
+    let limits: Vec<Limits> = all.iter().flatten().map(limits).collect();
     let holds: Vec<Holds> = all.iter().flatten().map(holds).collect();
     let orders: Vec<Order> = all.iter().flatten().map(order).collect();
     let setbacks: Vec<Setbacks> = all.iter().flatten().map(setbacks).collect();
     let counts: Vec<Option<Counts>> = all.iter().map(|it| it.map(counts)).collect();
-    (counts, all.iter().flatten().map(delays).collect::<Vec<Delays>>(), setbacks, orders, holds)
+    (counts, all.iter().flatten().map(delays).collect::<Vec<Delays>>(), setbacks, orders, holds, limits)
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
@@ -50,7 +54,9 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
     let mut setbacks = setbacks.into_iter();
     let (orders, rest) = postcard::take_from_bytes::<Vec<Order>>(rest).unwrap_or_default();
     let mut orders = orders.into_iter();
-    let mut holds = postcard::from_bytes::<Vec<Holds>>(rest).unwrap_or_default().into_iter();
+    let (holds, rest) = postcard::take_from_bytes::<Vec<Holds>>(rest).unwrap_or_default();
+    let mut holds = holds.into_iter();
+    let mut limits = postcard::from_bytes::<Vec<Limits>>(rest).unwrap_or_default().into_iter();
 
     let progress = |counts: Option<Counts>| {
         let (start_offset, [lag, locked, retried, archived, dead_lettered, archiving]) = counts?;
@@ -69,6 +75,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
             holds_failed,
             is_at_lock_limit,
         ) = holds.next().unwrap_or_default();
+        let (limits, is_at_rate_limit, is_at_running_limit) = limits.next().unwrap_or_default();
         Some(ShareProgress {
             start_offset,
             lag,
@@ -100,6 +107,9 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
             behind_transaction,
             holds_failed,
             is_at_lock_limit,
+            limits,
+            is_at_rate_limit,
+            is_at_running_limit,
         })
     };
     Some(counts.into_iter().map(progress).collect())
@@ -117,7 +127,9 @@ mod tests {
         let (level_9, delays) = ([2, 0, 1, 1, 2, 9, 2, 0, 0, 0, 3], [1, 4, 1, 10, 0, 6]);
         let bytes = postcard::to_allocvec(&encoded(&[None, Some(new)])).unwrap();
         let level_13 = [&level_9[..], &delays, &[1, 0, 0, 0, 0, 0, 0], &[1, 0, 0, 0, 0, 0]].concat();
-        assert_eq!(bytes, [&level_13[..], &[1, 0, 0, 0, 0, 0, 0, 0, 0]].concat());
+        let level_14 = [&level_13[..], &[1, 0, 0, 0, 0, 0, 0, 0, 0]].concat();
+        assert_eq!(bytes, [&level_14[..], b"\x01\x09unlimited\0\0\0"].concat());
+        assert_eq!(decode(&level_14), Some(vec![None, Some(new)]));
         assert_eq!(decode(&level_13), Some(vec![None, Some(new)]));
         assert_eq!(decode(&[&level_9[..], &delays].concat()), Some(vec![None, Some(new)]));
         assert_eq!(decode(&bytes), Some(vec![None, Some(new)]));
@@ -135,6 +147,8 @@ mod tests {
             behind_transaction: 5,
             holds_failed: true,
             is_at_lock_limit: true,
+            limits: DeliveryLimits { rate: "10/s".parse().unwrap(), max_running: Some(5) },
+            is_at_running_limit: true,
             ..new
         };
         assert_eq!(

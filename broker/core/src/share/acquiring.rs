@@ -157,7 +157,7 @@ impl ShareRuntime {
             let queue = leader.begun_queue(group).filter(|_| !all.records.is_empty())?;
             let is_long =
                 limit.lock.unwrap_or(queue.policy.lock_duration) > self.host.longest_volatile_lock();
-            (is_long && queue.stores_locks_of(owner)).then(|| {
+            (is_long && queue.stores_locks_of(owner) || queue.stores_all_locks()).then(|| {
                 let ticket = leader.store_before_delivery(now.time, group, &all.records);
                 Commit { ticket, number: leader.issued() }
             })

@@ -121,10 +121,13 @@ impl ShareLeader {
             self.changes.push_back(Change { of, transition: Transition::Begin(start) });
             let begun = self.issued();
             let mut queue = Queue::load(&GroupLedger::new(of.reset, start), policy, Moment::ZERO);
-            if let Some(earlier) = self.groups.remove(&of.group) {
+            let earlier = self.groups.remove(&of.group);
+            queue.pace = earlier.as_ref().map(|earlier| earlier.queue.pace).unwrap_or_default();
+            if let Some(earlier) = earlier {
                 queue.inherit_reservations(earlier.queue);
             }
 
+            self.busy.extend(queue.is_busy().then_some(of.group));
             self.groups.insert(of.group, Group { reset: of.reset, begun, is_retired: false, queue });
             begun
         })
@@ -220,7 +223,7 @@ impl ShareLeader {
 
     /// Whether the group has begun, and neither its policy nor a handover stops its deliveries.
     fn delivers(&self, group: u64) -> bool {
-        !self.is_handing_over() && self.begun_queue(group).is_some_and(|queue| queue.policy.local.delivers())
+        !self.is_handing_over() && self.begun_queue(group).is_some_and(Queue::delivers)
     }
 
     /// The soft state of a group whose beginning is committed.
@@ -256,8 +259,9 @@ impl ShareLeader {
         let (offsets, _) = self.wanted(group, view)?;
         let ticket = self.issued();
 
-        let acquired = self
-            .change(group, |queue| queue.acquire_ready(now, (owner, ticket), offsets.end, limit, expiry))?;
+        let acquire =
+            |queue: &mut Queue, limit| queue.acquire_ready(now, (owner, ticket), offsets.end, limit, expiry);
+        let acquired = self.change(group, |queue| queue.within_limits(now.time, limit, acquire))?;
         (!acquired.records.is_empty()).then_some((acquired, ticket))
     }
 
@@ -353,7 +357,9 @@ impl ShareLeader {
         if self.is_handing_over() || self.begun_queue(group).is_none() {
             return Acquired::default();
         }
-        self.change(group, |queue| queue.acquire(now, owner, offer, limit)).unwrap_or_default()
+
+        let acquire = |queue: &mut Queue, limit| queue.acquire(now, owner, offer, limit);
+        self.change(group, |queue| queue.within_limits(now.time, limit, acquire)).unwrap_or_default()
     }
 
     /// Ends or renews locks. Returns the number to wait for.
@@ -401,13 +407,14 @@ impl ShareLeader {
         std::mem::take(&mut self.expired_locks)
     }
 
-    /// Releases the locks of a session. If the session was lost, its locks in ordered groups expire instead.
+    /// Releases the locks of a session. If the session was lost, its locks expire instead in groups that have an order
+    /// or a limit on running jobs.
     pub fn release(&mut self, now: Moment, owner: LockOwner, end: SessionEnd) {
         self.change_all(|queue| queue.release(now, owner, end));
     }
 
     /// Releases the locks that have expired, and ends the delays of records that are due or before the start of the log. Returns
-    /// whether records have come due, or paused deliveries resume.
+    /// whether records have come due, or deliveries resume.
     pub fn tick(&mut self, now: Moment, log_start: Offset) -> bool {
         let mut has_due = self.pauses.lapse(now.time);
         self.change_all(|queue| has_due |= queue.tick(now, log_start));
@@ -419,7 +426,7 @@ impl ShareLeader {
         self.busy().filter_map(|(_, group)| group.queue.next_due_ms()).min()
     }
 
-    /// When to call [`tick`](Self::tick) for locks, or for the end of a pause.
+    /// When to call [`tick`](Self::tick) for locks, for a rate, or for the end of a pause.
     pub fn next_deadline(&self) -> Option<Time> {
         self.busy().filter_map(|(_, group)| group.queue.next_tick()).chain(self.pauses.lapses_at()).min()
     }

@@ -25,6 +25,10 @@
 //! A backoff, a release with a delay and a timestamp in the future all give a record a [`Delay`], which is a change like the others.
 //! So a new leader knows all times without reading a record. Coming due writes nothing.
 //!
+//! A user can limit the rate and the running jobs of a group, and each partition enforces its [share](PartitionLimits).
+//! The rate is soft state, so a new leader assumes that its predecessor has just delivered a record. With a limit on
+//! running jobs, a group stores each lock before the delivery.
+//!
 //! A broker's copy of the group configs may be old. So the leader makes a [`ConfigCheck`] with the managers before it
 //! takes a decision that a newer config would change, and that cannot be undone: it archives a record without a letter
 //! or for its delivery count, or delivers one that `read_committed` would hide. While it gets no answer, only such
@@ -83,9 +87,9 @@ pub use letter_index::{FoundLetters, LETTER_RANGES_MAX, LetterIndexes, LetterQue
 pub use moment::Moment;
 pub use offer::{Offer, Schedule};
 pub use pause::{Necessity, Readiness};
-pub use policy::{LocalPolicy, SharePolicy};
+pub use policy::{LocalPolicy, PartitionLimits, SharePolicy};
 pub use portable::{CapturedQueue, DownloadError, QueueChanges, QueueDownload, QueueState};
-pub use queue::ARCHIVING_RANGES_MAX;
+pub use queue::{ARCHIVING_RANGES_MAX, RATE_SLACK};
 pub use replacing::Replacement;
 pub use runtime::ShareRuntime;
 pub use settle::{Cause, Change, Delay, DelayedJobs, Outcome, Settle, Subscription, Transition};

@@ -3,9 +3,10 @@
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
+use manager_metadata::configs::DeliveryLimits;
 use manager_metadata::configs::table::MAX_DELAY_MS;
-use manager_metadata::groups::GroupConfigs;
-use manager_metadata::{FeatureLevel, Metadata};
+use manager_metadata::groups::{GroupConfigs, GroupSettings};
+use manager_metadata::{FeatureLevel, Metadata, PartitionId, Topic};
 use raft_core::LogIndex;
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
@@ -68,8 +69,28 @@ pub struct LocalPolicy {
     pub is_paused: bool,
     /// Whether the group [awaits the promotion](Metadata::awaits_promotion) of this partition's topic.
     pub awaits_promotion: bool,
+    /// The partition's share of the limits for all workers.
+    pub limits: PartitionLimits,
     /// The version of the broker's metadata. A request that has read an older version must not undo a pause.
     pub version: u64,
+}
+
+/// One partition's share of a group's [`DeliveryLimits`]. The shares add up to those limits, so leaders need not
+/// coordinate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PartitionLimits {
+    /// The time between two deliveries.
+    pub interval: Option<Duration>,
+    /// The most locked records.
+    pub max_running: Option<u32>,
+}
+
+impl PartitionLimits {
+    /// The share of the partition with this number, among so many partitions.
+    pub fn new(limits: DeliveryLimits, number: u32, partitions: u32) -> Self {
+        let share = |most: u32| most / partitions + u32::from(number < most % partitions);
+        Self { interval: limits.rate.interval(partitions), max_running: limits.max_running.map(share) }
+    }
 }
 
 impl LocalPolicy {
@@ -87,6 +108,15 @@ impl SharePolicy {
         policy.local.copies_endings = metadata.level() >= FeatureLevel::SAFE_QUEUES;
         policy.local.version = policy.as_of.as_u64();
         policy
+    }
+
+    /// Adds what depends on the partition, for the group with this name.
+    #[must_use]
+    pub fn in_partition(mut self, metadata: &Metadata, group: &str, topic: &Topic, id: PartitionId) -> Self {
+        let limits = metadata.group_settings(group).map(GroupSettings::limits).unwrap_or_default();
+        self.local.limits = PartitionLimits::new(limits, id.as_u32(), topic.partitions.len() as u32);
+        self.local.awaits_promotion = metadata.awaits_promotion(group, topic);
+        self
     }
 
     /// How long a record waits after this many failed deliveries.

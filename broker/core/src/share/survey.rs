@@ -97,6 +97,7 @@ impl ShareRuntime {
             ..committed
         };
         queue.count_blocked(&mut progress, view.end(queue.policy.isolation));
+        queue.report_limits(now, &mut progress);
 
         if queue.is_locked_out(now) {
             let unread = queue.unread(view.log_start..view.end(queue.policy.isolation));

@@ -41,7 +41,7 @@ const FRESH: Duration = Duration::from_millis(500);
 /// The name, the help text and the value of a metric.
 type ShareGauge = (&'static str, &'static str, fn(&ShareProgress) -> u64);
 
-const SHARE_GAUGES: [ShareGauge; 17] = [
+const SHARE_GAUGES: [ShareGauge; 18] = [
     (
         "flotilla_share_group_waiting_records",
         "Records of a topic that are waiting for a worker of a share group. Only the group's coordinator reports this metric.",
@@ -115,6 +115,12 @@ const SHARE_GAUGES: [ShareGauge; 17] = [
         "1 if a share group is stalled in a partition, because its workers hold share.partition.max.record.locks \
          records and finish none of them while due records wait.",
         |it| it.is_at_lock_limit.into(),
+    ),
+    (
+        "flotilla_share_group_throttled",
+        "1 if records wait because a share group has reached its share.delivery.rate or share.max.running.records in \
+         a partition. More workers would not help.",
+        |it| (it.is_at_rate_limit || it.is_at_running_limit).into(),
     ),
     (
         "flotilla_share_group_retried_records",

@@ -25,6 +25,8 @@ pub struct JobCounts {
     pub at_backoff_limit: bool,
     pub at_memory_limit: bool,
     pub at_lock_limit: bool,
+    pub at_rate_limit: bool,
+    pub at_running_limit: bool,
     pub awaits_promotion: bool,
 }
 
@@ -51,6 +53,8 @@ impl JobCounts {
             at_backoff_limit: progress.is_at_backoff_limit,
             at_memory_limit: progress.is_at_memory_limit,
             at_lock_limit: progress.is_at_lock_limit,
+            at_rate_limit: progress.is_at_rate_limit,
+            at_running_limit: progress.is_at_running_limit,
             awaits_promotion: progress.awaits_promotion,
         }
     }

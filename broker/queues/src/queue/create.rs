@@ -13,16 +13,17 @@ use broker_core::service::group::GroupType;
 use broker_core::service::share::ShareProgress;
 use kafka_protocol::ResponseError;
 use manager_metadata::TopicName;
-use manager_metadata::configs::JobRetention;
 use manager_metadata::configs::group_table::{
     GROUP_CONFIGS, SHARE_DELIVERY_ORDER, SHARE_KEY_CHECK, SHARE_ON_FAILURE,
 };
+use manager_metadata::configs::{DeliveryRate, JobRetention};
 use serde::{Deserialize, Serialize};
 
 use super::alter::{Changes, QueueConfigs, borrowed, topic_name};
 use super::attempts::Attempts;
 use super::dead_letters::unless_denied;
 use super::describe::Queue;
+use super::limits::{MAX_RUNNING, MaxRunning, RATE};
 use crate::error::QueueError;
 use crate::queues::Queues;
 use crate::values::{dead_letter_topic, is_created_by_sqs, value};
@@ -68,6 +69,10 @@ pub struct NewQueue {
     pub max_backoff_ms: Option<u64>,
     /// How many jobs one fetch locks at most.
     pub max_fetch: Option<u64>,
+    /// How many jobs all workers together get at most in a unit of time.
+    pub rate: Option<DeliveryRate>,
+    /// How many jobs all workers together run at most at the same time.
+    pub max_running: Option<MaxRunning>,
     /// Whether the jobs of a key run one after the other.
     pub ordered: Option<bool>,
     /// What becomes of a key whose job has failed for good. `hold` needs an ordered queue.
@@ -209,11 +214,12 @@ impl NewQueue {
         self.attempts.unwrap_or(Attempts::of_config(value(present, ATTEMPTS.0))) == Attempts::Unlimited
     }
 
-    /// Whether a leader applies the order and the handling of failures that were chosen.
+    /// Whether a leader applies the order, the handling of failures and the limits that were chosen.
     fn is_applied(&self, progress: &ShareProgress) -> bool {
         let holds = self.on_failure.map(|chosen| chosen == OnFailure::Hold);
         self.ordered.is_none_or(|is_ordered| is_ordered == progress.is_ordered)
             && holds.is_none_or(|holds| holds == progress.holds_failed)
+            && self.limits_after(progress.limits) == progress.limits
     }
 
     /// The group configs to set: those that were chosen, and the defaults for those that the group has not set.
@@ -328,7 +334,8 @@ impl Queues {
 
         // A queue of SQS gets a dead-letter topic only with a limit on attempts, which would otherwise drop jobs.
         let adds_letters = exact.is_none() && !(is_of_sqs && wanted.is_unlimited(present));
-        let group = wanted.group_configs(present, adds_letters.then_some(&letters));
+        let mut group = wanted.group_configs(present, adds_letters.then_some(&letters));
+        group.extend(self.plan_limits(wanted, present).await?);
         let mut group: Changes = group.into_iter().map(|(name, value)| (name, Some(value))).collect();
         let begins_order = wanted.ordered == Some(true) && (!exists || value(present, ORDER) != "key");
         if begins_order && !is_set(present, KEY_CHECK) && self.can_refuse_keys(name).await? {
@@ -373,8 +380,8 @@ impl Queues {
             return Ok(is_new);
         }
 
-        if wanted.ordered.is_some() || wanted.on_failure.is_some() {
-            // A leader that does not know these settings yet would deliver jobs out of order, which cannot be undone.
+        if wanted.ordered.is_some() || wanted.on_failure.is_some() || wanted.chooses_limits() {
+            // A leader that does not know these settings yet would deliver the wrong jobs, which cannot be undone.
             self.wait_for_leaders(name, |progress| wanted.is_applied(&progress)).await?;
         }
 
@@ -408,7 +415,7 @@ impl Queues {
         };
 
         // A response does not say which config is refused.
-        for (config, field) in [LOCK, ATTEMPTS, BACKOFF, MAX_BACKOFF, MAX_FETCH] {
+        for (config, field) in [LOCK, ATTEMPTS, BACKOFF, MAX_BACKOFF, MAX_FETCH, RATE, MAX_RUNNING] {
             if let Some(&change) = changes.iter().find(|(changed, _)| *changed == config)
                 && let Err(error) = self.client.validate_configs(ConfigResource::Group, name, &[change]).await
                 && error.code() == Some(ResponseError::InvalidConfig)

@@ -9,10 +9,12 @@ use broker_client::groups::{GroupOffsets, GroupView};
 use broker_core::protocol::ConfigResource;
 use broker_core::service::group::GroupType;
 use broker_core::service::share::ShareProgress;
+use manager_metadata::configs::DeliveryRate;
 use serde::Serialize;
 
 use super::attempts::Attempts;
 use super::create::OnFailure;
+use super::limits::{MaxRunning, limits_in};
 use crate::error::QueueError;
 use crate::queues::Queues;
 use crate::values::{job_retention, number, value};
@@ -44,6 +46,8 @@ pub struct QueueSettings {
     pub max_backoff_ms: u64,
     /// 0 if there is no limit.
     pub max_fetch: u64,
+    pub rate: DeliveryRate,
+    pub max_running: MaxRunning,
     pub dead_letter_topic: Option<String>,
     pub paused: bool,
     /// The limit on delayed jobs in each partition.
@@ -58,6 +62,7 @@ impl QueueSettings {
     pub(super) fn of(name: &str, partitions: usize, group: &[ConfigEntry], topic: &[ConfigEntry]) -> Self {
         let retention = job_retention(topic);
         let setting = |name| number(group, name).unwrap_or(0);
+        let limits = limits_in(group);
         let letters = value(group, "errors.deadletterqueue.topic.name");
 
         Self {
@@ -70,6 +75,8 @@ impl QueueSettings {
             backoff_ms: setting("share.retry.backoff.ms"),
             max_backoff_ms: setting("share.retry.backoff.max.ms"),
             max_fetch: setting("share.fetch.max.records"),
+            rate: limits.rate,
+            max_running: MaxRunning(limits.max_running),
             dead_letter_topic: (!letters.is_empty()).then(|| letters.to_owned()),
             paused: value(group, "share.delivery.paused") == "true",
             max_delayed: setting("share.partition.max.delayed.records"),

@@ -5,6 +5,7 @@
 //! - `describe`: its settings. `summary` lists queues. `counts`: the numbers of jobs. `attempts`: their limit.
 //! - `adopt`: checks a topic that exists before its queue. `repeats` counts the jobs that would run again.
 //! - `pause`: stops and resumes deliveries. `retention`: changes how long both topics keep their records.
+//! - `limits`: its rate, and its limit on running jobs.
 //! - `outlook`: what a sender should know about a queue.
 //! - `dead_letters`: checks that a topic can take the dead letters of a group.
 
@@ -16,6 +17,7 @@ pub(crate) mod create;
 mod dead_letters;
 mod delete;
 pub(crate) mod describe;
+pub(crate) mod limits;
 pub(crate) mod outlook;
 mod pause;
 pub(crate) mod repeats;

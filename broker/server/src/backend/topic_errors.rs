@@ -73,6 +73,7 @@ pub(super) fn growth_error(
             TopicError::NotMore { partitions }
         }
         RequestError::Refused(AddPartitionsRefused::Placement { why, .. }) => TopicError::Placement(why),
+        RequestError::Refused(AddPartitionsRefused::GroupLimit(error)) => TopicError::Setting(error),
         other => request_error(other, timeout),
     }
 }

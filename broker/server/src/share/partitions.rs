@@ -95,7 +95,7 @@ impl ClusterBackend {
             return Ok(ShareProgress::default());
         };
         let of = Subscription { group: number, reset: start.reset };
-        // A client that sees a pause or an order in the result relies on it being in force.
+        // A client that sees a pause, an order or a limit in the result relies on it being in force.
         let policy = policy(&metadata, number, raft_group);
         runtime.configure(number, policy);
 
@@ -127,6 +127,7 @@ impl ClusterBackend {
             awaits_promotion: policy.local.awaits_promotion,
             is_ordered: policy.local.is_ordered,
             holds_failed: policy.local.holds_failed,
+            limits: metadata.group_settings(group).map(|settings| settings.limits()).unwrap_or_default(),
             clock_ms: Some(now_ms()),
             ..progress
         })
@@ -159,9 +160,8 @@ impl SharePartitions for ClusterBackend {
         }
 
         let configs = metadata.group_configs(group);
-        let mut policy = SharePolicy::new(&configs, &metadata);
-        policy.local.awaits_promotion =
-            metadata.topic_by_id(topic).is_some_and(|topic| metadata.awaits_promotion(group, topic));
+        let topic = metadata.topic_by_id(topic).ok_or(PartitionError::Absent)?;
+        let policy = SharePolicy::new(&configs, &metadata).in_partition(&metadata, group, topic, partition);
         Ok(runtime.open(number, start, policy, configs.auto_offset_reset))
     }
 
@@ -220,11 +220,9 @@ fn start_of(
 
 /// The policy of the group with this number in a partition. The defaults if the metadata does not have the group.
 pub(super) fn policy(metadata: &Metadata, number: u64, partition: GroupId) -> SharePolicy {
-    let mut policy = configs_in(metadata, number).policy;
-    if let Some((group, (topic, _))) =
-        metadata.share_group_by_number(number).zip(metadata.partition_of(partition))
-    {
-        policy.local.awaits_promotion = metadata.awaits_promotion(&group.name, topic);
+    let policy = configs_in(metadata, number).policy;
+    match metadata.share_group_by_number(number).zip(metadata.partition_of(partition)) {
+        Some((group, (topic, id))) => policy.in_partition(metadata, &group.name, topic, id),
+        None => policy,
     }
-    policy
 }

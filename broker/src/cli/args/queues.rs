@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use broker_core::record::named::DeduplicationId;
 use broker_core::service::share::JobState;
-use broker_queues::{Attempts, JobId, OnFailure};
+use broker_queues::{Attempts, JobId, MaxRunning, OnFailure};
 use clap::{Args, Subcommand, value_parser};
 use flotilla_ops::input::units::{self, UnitError};
+use manager_metadata::configs::DeliveryRate;
 
 use super::groups::RedriveOptions;
 use super::{Bootstrap, ProduceArgs, WorkArgs};
@@ -240,6 +241,14 @@ pub struct CreateQueueArgs {
     /// The maximum number of jobs that a worker locks with one fetch, or 0 for as many as the worker requests. Default: 1.
     #[arg(long, value_name = "N")]
     pub max_fetch: Option<u64>,
+    /// The maximum rate at which all workers together get jobs, as in 10/s, 1/m or 500/h. Each attempt counts. Several
+    /// partitions get equal shares. Default: unlimited.
+    #[arg(long, value_name = "N/UNIT|unlimited")]
+    pub rate: Option<DeliveryRate>,
+    /// The maximum number of jobs that all workers together run at the same time: 1 to 50000. Several partitions get
+    /// equal shares. Default: unlimited.
+    #[arg(long, value_name = "N|unlimited")]
+    pub max_running: Option<MaxRunning>,
     /// How long finished jobs are kept, or 0 to delete them at once. Unfinished jobs are not affected. Dead letters are
     /// kept as long, but for at least 14 days. Default: 14d.
     #[arg(long, value_name = "DURATION", value_parser = millis)]

@@ -10,6 +10,7 @@ use flotilla_ops::input::time;
 use flotilla_ops::input::units::show_millis;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
+use manager_metadata::configs::DeliveryRate;
 use serde_json::{Value, json};
 
 use super::{failure, find_jobs, keys, permissions};
@@ -67,6 +68,12 @@ fn warn(queue: &QueueSummary) {
             count(progress.held, "held job"),
             keys::held_remedy(name, "ID")
         );
+    }
+    if progress.is_at_rate_limit {
+        note!("Note: jobs of queue {name} are waiting because of its --rate {}.", progress.limits.rate);
+    }
+    if let Some(most) = progress.limits.max_running.filter(|_| progress.is_at_running_limit) {
+        note!("Note: jobs of queue {name} are waiting because of its --max-running {most}.");
     }
     if progress.behind_transaction > 0 {
         note!(
@@ -211,9 +218,13 @@ pub(super) fn settings_table(queues: &Queues, settings: &QueueSettings) -> Table
     let order = settings.ordered.then(|| ("order", "by key".to_owned()));
     let hold = (settings.on_failure == OnFailure::Hold).then(|| ("on-failure", "hold".to_owned()));
     let expiry = settings.expire_after_ms.map(|millis| ("expire-after", show_millis(millis)));
+    let rate = (settings.rate != DeliveryRate::default()).then(|| ("rate", settings.rate.to_string()));
+    let max_running = settings.max_running.0.map(|jobs| ("max-running", jobs.to_string()));
     order
         .into_iter()
         .chain(hold)
+        .chain(rate)
+        .chain(max_running)
         .chain(rows)
         .chain(expiry)
         .for_each(|(name, value)| table.row([name.to_owned(), value]));

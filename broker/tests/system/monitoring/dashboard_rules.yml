@@ -97,6 +97,10 @@ tests:
       - { series: 'flotilla_share_group_awaiting_redrive_records{group="redriven", topic="t"}', values: 700x20 0x9 }
       - { series: 'flotilla_share_group_oldest_waiting_seconds{group="stopped", topic="t"}', values: 0+60x30 }
       - { series: 'flotilla_share_group_oldest_waiting_seconds{group="busy", topic="t"}', values: 120x30 }
+      - { series: 'flotilla_share_group_throttled{group="stopped", topic="t"}', values: 0x30 }
+      - { series: 'flotilla_share_group_oldest_waiting_seconds{group="limited", topic="t"}', values: 0+60x30 }
+      - { series: 'flotilla_share_group_waiting_records{group="limited", topic="t"}', values: 0+60x30 }
+      - { series: 'flotilla_share_group_throttled{group="limited", topic="t"}', values: 1x27 0 0 0 }
     promql_expr_test:
       - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
         eval_time: 30m

@@ -10,6 +10,7 @@ use super::invariants::rule;
 use super::level::FeatureLevel;
 use super::metadata::Metadata;
 use super::names::TopicId;
+use super::settings::SettingError;
 
 impl Metadata {
     /// The share group with this name.
@@ -41,6 +42,11 @@ impl Metadata {
     /// The configs that were set for a group. `None` if there are none.
     pub fn group_settings(&self, name: &str) -> Option<&GroupSettings> {
         self.groups.settings.get(name)
+    }
+
+    /// Checks that a group's limits can be divided among so many partitions.
+    pub(super) fn check_limits(&self, group: &str, partitions: usize) -> Result<(), SettingError> {
+        self.group_settings(group).map_or(Ok(()), |settings| settings.limits().check_partitions(partitions))
     }
 
     /// Whether a config was set for a group, or as the cluster's default for all groups.

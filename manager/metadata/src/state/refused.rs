@@ -248,6 +248,9 @@ pub enum AddPartitionsRefused {
     /// All group numbers are used up.
     #[error("the cluster has no Raft group numbers left")]
     Exhausted,
+    /// A share group that reads the topic has a limit that is too low for so many partitions.
+    #[error("a share group of the topic would have an {0}")]
+    GroupLimit(SettingError),
 }
 
 /// Why the settings of a topic were not changed.

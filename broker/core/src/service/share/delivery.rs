@@ -303,7 +303,7 @@ pub trait SharePartitions: Send + Sync + 'static {
     /// Whether the group's `share.isolation.level` is set, for the group or as the cluster's default.
     fn has_isolation_level(&self, group: &str) -> bool;
 
-    /// Releases the locks of a session. If the session was lost, its locks in ordered groups expire instead. Does not
-    /// wait for the commit.
+    /// Releases the locks of a session. If the session was lost, its locks expire instead in groups that have an order
+    /// or a limit on running jobs. Does not wait for the commit.
     fn release_locks(&self, owner: LockOwner, end: SessionEnd);
 }

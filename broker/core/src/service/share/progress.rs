@@ -1,5 +1,6 @@
 //! How far a share group has come in a partition.
 
+use manager_metadata::configs::DeliveryLimits;
 use serde::{Deserialize, Serialize};
 
 /// What an operator can do about a group that has reached its [limit](ReadingLimit::Delayed) on delayed records.
@@ -130,6 +131,12 @@ pub struct ShareProgress {
     /// Whether due records wait because the workers have long found all of `share.partition.max.record.locks` in use.
     /// Implies `is_stalled`.
     pub is_at_lock_limit: bool,
+    /// The limits for all workers, of which the leader applies its share.
+    pub limits: DeliveryLimits,
+    /// Whether records wait because the workers get them as fast as `share.delivery.rate` allows.
+    pub is_at_rate_limit: bool,
+    /// Whether records wait because the partition's share of `share.max.running.records` is in use.
+    pub is_at_running_limit: bool,
 }
 
 impl ShareProgress {

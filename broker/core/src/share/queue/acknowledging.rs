@@ -27,7 +27,7 @@ impl Queue {
     ) -> Result<(), ShareError> {
         // In an ordered group, the key's next job may be running by the time that a late acknowledgement arrives.
         let names_record = remarks.names_record && self.order.is_none();
-        let mut room = self.room();
+        let mut room = self.room().min(self.room_to_run());
 
         for (offsets, kind) in ranges {
             match kind {

@@ -85,9 +85,9 @@ impl OwnDeadline {
 }
 
 impl Queue {
-    /// When [`tick`](Self::tick) must expire or store locks.
+    /// When [`tick`](Self::tick) must expire or store locks, or end a wait for the rate.
     pub(in crate::share) fn next_tick(&self) -> Option<Time> {
-        self.locks.check_at().into_iter().chain(self.unstored.store_at()).min()
+        self.locks.check_at().into_iter().chain(self.unstored.store_at()).chain(self.rate_resumes_at()).min()
     }
 
     /// The jobs that Kafka clients can acknowledge only at this leader, if there are any.
@@ -141,10 +141,16 @@ impl Queue {
         }
     }
 
+    /// Whether a running job keeps other jobs from starting, by an order or by a limit on running jobs. Each lock is
+    /// then committed before its delivery.
+    pub(in crate::share) fn stores_all_locks(&self) -> bool {
+        self.order.is_some() || self.policy.local.limits.max_running.is_some()
+    }
+
     /// Whether the next leader should know the locks of this owner. Kafka's clients do not acknowledge at a new leader,
-    /// so the locks of sessions matter only for the order.
+    /// so the lock of a session matters only for other jobs.
     pub(in crate::share) fn stores_locks_of(&self, owner: LockOwner) -> bool {
-        self.order.is_some() || !owner.is_session()
+        self.stores_all_locks() || !owner.is_session()
     }
 
     /// Locks available records of a group without an order, for the group's lock duration or for `own_duration`.
@@ -172,10 +178,10 @@ impl Queue {
         }
     }
 
-    /// Ends the locks of a session. In an ordered group, the next job of a key must not start beside a job that a
-    /// disconnected worker is still running, so the locks of a lost session expire instead.
+    /// Ends the locks of a session. A disconnected worker may still run its jobs. If that must keep other jobs from
+    /// starting, the locks of a lost session expire instead.
     pub(in crate::share) fn release(&mut self, now: Moment, owner: LockOwner, end: SessionEnd) {
-        let has_stopped = end == SessionEnd::Closed || self.order.is_none();
+        let has_stopped = end == SessionEnd::Closed || !self.stores_all_locks();
         let is_over = |lock: &Lock| lock.owner == owner && (has_stopped || lock.is_undelivered());
         let over = self.locks.iter().filter(|(_, lock)| is_over(lock));
 

@@ -1,6 +1,7 @@
 //! The records of one share group on the leader: which are available, which are delayed, and who has locked the others.
 
 mod acknowledging;
+mod chosen_limits;
 mod due;
 mod failures;
 mod held;
@@ -15,6 +16,7 @@ mod lock_table;
 mod locks;
 mod order;
 mod overtakers;
+mod pace;
 mod remembered;
 mod replacements;
 mod rotation;
@@ -36,6 +38,8 @@ use self::lock_table::LockTable;
 use self::locks::Lock;
 use self::order::Order;
 pub(super) use self::order::Signals;
+use self::pace::Pace;
+pub use self::pace::RATE_SLACK;
 use self::remembered::Remembered;
 use self::replacements::Reservation;
 use self::rotation::{Lane, Rotation};
@@ -78,6 +82,7 @@ pub(super) struct Queue {
     memory: Memory,
     /// When the group counts as locked out, unless a request finds a free lock before.
     locked_out_at: Option<Time>,
+    pub(super) pace: Pace,
     /// The wall clock at the last [`tick`](Self::tick).
     wall_ms: i64,
     held: Held,
@@ -122,6 +127,7 @@ impl Queue {
             stop: None,
             memory: Memory::default(),
             locked_out_at: None,
+            pace: Pace::inherited(now.time),
             wall_ms: now.wall_ms,
             held: Held::default(),
             unseen: ledger.end(),
@@ -221,6 +227,7 @@ impl Queue {
     pub(super) fn configure(&mut self, policy: SharePolicy) {
         let local = std::cmp::max_by_key(self.policy.local, policy.local, |local| local.version);
         let isolation = self.policy.isolation;
+        let stored_all_locks = self.stores_all_locks();
         if policy.as_of >= self.policy.as_of {
             self.policy = policy;
         }
@@ -233,6 +240,8 @@ impl Queue {
             }
         } else if self.order.is_none() || isolation != self.policy.isolation {
             self.begin_order();
+        }
+        if self.stores_all_locks() && !stored_all_locks {
             self.store_locks();
         }
     }
@@ -432,7 +441,8 @@ impl Queue {
         self.wall_ms = now.wall_ms;
         self.expire_delayed(log_start);
         let has_due = self.come_due();
-        self.resume_reading() || has_due
+        let has_permits = self.tick_rate(now.time);
+        self.resume_reading() || has_due || has_permits
     }
 
     /// The first records that wait for the dead-letter topic.

@@ -1,5 +1,6 @@
 //! A leader and its ledger over a log in memory, in virtual time.
 
+mod chosen_limits;
 mod confirming;
 mod delays;
 mod due;
@@ -61,6 +62,7 @@ const POLICY: SharePolicy = SharePolicy {
         max_blocked_ranges: 100_000,
         is_paused: false,
         awaits_promotion: false,
+        limits: PartitionLimits { interval: None, max_running: None },
         version: 0,
     },
 };

@@ -8,9 +8,9 @@ use crate::state::access::{Policy, PrincipalRules};
 use crate::state::configs::cluster::access::PRINCIPAL_MAPPING_RULES;
 use crate::state::configs::cluster::bucket::BUCKET_ID;
 use crate::state::configs::cluster::came_with_level_13;
-use crate::state::configs::group_table::SHARE_KEY_CHECK;
+use crate::state::configs::group_table::{GROUP_CONFIGS, OF_LEVEL_15};
 use crate::state::configs::level_14::{check_below_level_14, needs_held_jobs};
-use crate::state::configs::table::REMOTE_STORAGE_ENABLE;
+use crate::state::configs::table::{self, REMOTE_STORAGE_ENABLE};
 use crate::state::configs::{
     ClusterConfigs, ConfigChange, ConfigDef, ConfigOperation, ConfigResource, ConfigValues, DynamicConfigs,
     needs_wider_configs,
@@ -88,9 +88,12 @@ impl Metadata {
     /// # Errors
     /// [`SettingError::InvalidValue`], which names the level.
     pub fn check_config_level(&self, name: &str, value: &str) -> Result<(), SettingError> {
-        if self.level < FeatureLevel::SAFE_QUEUES && name == SHARE_KEY_CHECK.name {
+        if self.level < FeatureLevel::SAFE_QUEUES
+            && OF_LEVEL_15.contains(&name)
+            && let Some(config) = table::find(GROUP_CONFIGS, name)
+        {
             let expected = "this config only from feature level 15: upgrade all managers and brokers";
-            return Err(SHARE_KEY_CHECK.invalid(value, expected.to_owned()));
+            return Err(config.invalid(value, expected.to_owned()));
         }
         if self.level >= FeatureLevel::HELD_JOBS { Ok(()) } else { check_below_level_14(name, value) }
     }

@@ -91,6 +91,12 @@ impl Metadata {
         if after == before {
             return Ok(());
         }
+
+        let topics = self.share_group(name).into_iter().flat_map(|group| group.topics());
+        let partitions =
+            topics.filter_map(|id| self.topic_by_id(id)).map(|topic| topic.partitions.len()).max();
+        after.limits().check_partitions(partitions.unwrap_or(0)).map_err(GroupRefused::Setting)?;
+
         if after.is_empty() {
             self.groups.settings.remove_mut(name);
         } else if before.is_empty()
@@ -164,6 +170,10 @@ impl<'a> Draft<'a> {
         {
             return Err(GroupRefused::TooManyReaders { topic: topic.name.clone() });
         }
+        self.metadata
+            .check_limits(&self.group.name, topic.partitions.len())
+            .map_err(GroupRefused::Setting)?;
+
         let number = next(&mut self.last_number)?;
         let partitions = if from_earliest { 0 } else { topic.partitions.len() };
         self.group.topics.insert(topic.id, Subscription { number, partitions, resets: BTreeMap::new() });

@@ -175,6 +175,9 @@ impl Metadata {
         if added == 0 || total > MAX_PARTITIONS_PER_TOPIC {
             return Err(AddPartitionsRefused::PartitionCount { partitions: total });
         }
+        for group in self.share_groups_of(topic) {
+            self.check_limits(&group.name, total).map_err(AddPartitionsRefused::GroupLimit)?;
+        }
         self.check_partitions(first, &partitions, &found.kind)
             .map_err(|(partition, why)| AddPartitionsRefused::Placement { partition, why })?;
         let incarnation = found.partitions[0].group.incarnation();

@@ -110,8 +110,9 @@ impl ConfigChange {
 
     /// Whether it needs feature level 15.
     pub(in crate::state) fn needs_safe_queues(&self) -> bool {
-        let names = [table::JOB_EXPIRY_MS.name, super::group_table::SHARE_KEY_CHECK.name];
-        self.operation != ConfigOperation::Delete && names.contains(&self.name.as_str())
+        let name = self.name.as_str();
+        self.operation != ConfigOperation::Delete
+            && (name == table::JOB_EXPIRY_MS.name || super::group_table::OF_LEVEL_15.contains(&name))
     }
 
     /// The value or the items of the change. `None` for a deletion.

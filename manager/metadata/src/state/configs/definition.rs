@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::AutoOffsetReset;
+use super::{AutoOffsetReset, DeliveryRate};
 use crate::state::access::PrincipalRules;
 use crate::state::{SettingError, TopicName};
 
@@ -81,6 +81,8 @@ pub enum Syntax {
     },
     /// Any text. The default is empty.
     Text,
+    /// See [`DeliveryRate`]. The default is `unlimited`.
+    DeliveryRate,
 }
 
 impl ConfigDef {
@@ -101,6 +103,7 @@ impl ConfigDef {
             Syntax::Enabled => "true".to_owned(),
             Syntax::OffsetReset => "latest".to_owned(),
             Syntax::Rate => "auto".to_owned(),
+            Syntax::DeliveryRate => DeliveryRate::default().to_string(),
         }
     }
 
@@ -169,6 +172,7 @@ impl ConfigDef {
             Syntax::OffsetReset => AutoOffsetReset::parse(text).map(|_| text.to_owned()),
             Syntax::Rate if text.eq_ignore_ascii_case("auto") => Some(self.default_value()),
             Syntax::Rate => text.parse::<u64>().ok().map(|rate| rate.to_string()),
+            Syntax::DeliveryRate => text.parse::<DeliveryRate>().ok().map(String::from),
             Syntax::PrincipalRules => {
                 let invalid = |why| self.invalid(value, format!("{} ({why})", self.syntax.expected()));
                 Some(text.parse::<PrincipalRules>().map_err(invalid)?.as_str().to_owned())
@@ -220,6 +224,7 @@ impl Syntax {
             Self::HostCounts => "a list of HOST:NUMBER with commas, as in 10.0.0.7:200".to_owned(),
             Self::PrincipalRules => "a list of DEFAULT and RULE:PATTERN/REPLACEMENT/, with commas".to_owned(),
             Self::Rate => "auto, or bytes per second".to_owned(),
+            Self::DeliveryRate => DeliveryRate::EXPECTED.to_owned(),
             Self::OffsetReset => {
                 "latest, earliest, or a duration of ISO 8601 as in by_duration:PT1H".to_owned()
             }

@@ -3,7 +3,7 @@
 //! A test generates `docs/reference/group-configs.md` from it.
 
 use super::table::{MAX_DELAY_MS, config, int, long};
-use super::{ConfigDef, Syntax};
+use super::{ConfigDef, NO_LIMIT, Syntax};
 
 /// All group configs, sorted by name.
 pub const GROUP_CONFIGS: &[ConfigDef] = &[
@@ -21,10 +21,12 @@ pub const GROUP_CONFIGS: &[ConfigDef] = &[
     SHARE_ON_FAILURE,
     SHARE_DELIVERY_ORDER,
     SHARE_DELIVERY_PAUSED,
+    SHARE_DELIVERY_RATE,
     SHARE_FETCH_MAX_RECORDS,
     SHARE_HEARTBEAT_INTERVAL_MS,
     SHARE_ISOLATION_LEVEL,
     SHARE_KEY_CHECK,
+    SHARE_MAX_RUNNING,
     SHARE_MAX_BACKOFF_RECORDS,
     SHARE_MAX_BLOCKED_RANGES,
     SHARE_MAX_DELAYED_RECORDS,
@@ -150,6 +152,15 @@ pub const SHARE_DELIVERY_PAUSED: ConfigDef = config(
      that they hold, and renew their locks.",
 );
 
+/// `share.delivery.rate`
+pub const SHARE_DELIVERY_RATE: ConfigDef = config(
+    "share.delivery.rate",
+    None,
+    Syntax::DeliveryRate,
+    "Not in Kafka. The maximum rate at which a share group delivers the records of a topic to all its workers \
+     together. The topic's partitions get equal shares.",
+);
+
 /// `share.fetch.max.records`
 pub const SHARE_FETCH_MAX_RECORDS: ConfigDef = config(
     "share.fetch.max.records",
@@ -185,6 +196,19 @@ pub const SHARE_KEY_CHECK: ConfigDef = config(
      chooses for its key. With `report`, the job is stored, and the cluster status warns. A new ordered queue gets \
      `refuse`. Use `off` if the senders choose the partitions themselves.",
 );
+
+/// `share.max.running.records`
+pub const SHARE_MAX_RUNNING: ConfigDef = config(
+    "share.max.running.records",
+    None,
+    Syntax::Limit { default: NO_LIMIT, max: 50_000 },
+    "Not in Kafka. The maximum number of records of a topic that all workers of a share group together may have \
+     locked. The topic's partitions get equal shares.",
+);
+
+/// The group configs that need feature level 15.
+pub(in crate::state) const OF_LEVEL_15: [&str; 3] =
+    [SHARE_KEY_CHECK.name, SHARE_DELIVERY_RATE.name, SHARE_MAX_RUNNING.name];
 
 /// `share.partition.max.backoff.records`
 pub const SHARE_MAX_BACKOFF_RECORDS: ConfigDef = config(

@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::state::configs::cluster::defaults::{BOUNDED, default_bounds};
 use crate::state::configs::group_table::{self as names, GROUP_CONFIGS};
 use crate::state::configs::level_14::exceeds_old_limit;
-use crate::state::configs::{AutoOffsetReset, ClusterConfigs, ConfigChange, ConfigDef, table};
+use crate::state::configs::{
+    AutoOffsetReset, ClusterConfigs, ConfigChange, ConfigDef, DeliveryLimits, table,
+};
 use crate::state::{SettingError, TopicName};
 
 /// The longest value of a group's config, in bytes.
@@ -29,6 +31,8 @@ pub struct GroupConfigs {
     pub max_blocked_ranges: u32,
     /// `share.delivery.paused`
     pub is_paused: bool,
+    /// The limits for all workers together.
+    pub limits: DeliveryLimits,
     /// `share.delivery.before.promotion`, unless it is `auto`.
     pub delivers_before_promotion: Option<bool>,
     /// `share.partition.max.record.locks`
@@ -104,6 +108,12 @@ impl GroupConfigs {
             holds_failed: text(&names::SHARE_ON_FAILURE) == Some("hold"),
             max_blocked_ranges: number(&names::SHARE_MAX_BLOCKED_RANGES) as u32,
             is_paused: text(&names::SHARE_DELIVERY_PAUSED) == Some("true"),
+            limits: DeliveryLimits {
+                rate: text(&names::SHARE_DELIVERY_RATE)
+                    .and_then(|rate| rate.parse().ok())
+                    .unwrap_or_default(),
+                max_running: text(&names::SHARE_MAX_RUNNING).and_then(|most| most.parse().ok()),
+            },
             delivers_before_promotion: text(&names::SHARE_BEFORE_PROMOTION)
                 .and_then(|text| text.parse().ok()),
             is_renew_enabled: text(&names::SHARE_RENEW_ENABLE) != Some("false"),
@@ -130,6 +140,11 @@ impl GroupSettings {
     /// The value that was set.
     pub fn get(&self, config: &ConfigDef) -> Option<&str> {
         self.values.get(config.name).map(String::as_str)
+    }
+
+    /// The limits for all workers together. The cluster has no defaults for them.
+    pub fn limits(&self) -> DeliveryLimits {
+        self.configs.limits
     }
 
     /// Whether nothing is set.

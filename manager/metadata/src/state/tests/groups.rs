@@ -6,8 +6,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::state::configs::ConfigChange;
 use crate::state::configs::group_table::GROUP_CONFIGS;
+use crate::state::configs::{ConfigChange, DeliveryLimits};
 use crate::state::groups::*;
 
 /// Topic 1 with two partitions, topic 2 with one, and the internal topic 3.
@@ -249,6 +249,7 @@ fn configs_count_before_their_group_exists() {
         holds_failed: false,
         max_blocked_ranges: 100_000,
         is_paused: false,
+        limits: DeliveryLimits::default(),
         delivers_before_promotion: None,
         max_record_locks: 2000,
         max_fetch_records: None,
@@ -293,6 +294,7 @@ fn configs_count_before_their_group_exists() {
         holds_failed: false,
         max_blocked_ranges: 100_000,
         is_paused: false,
+        limits: DeliveryLimits::default(),
         delivers_before_promotion: None,
         max_record_locks: 100,
         max_fetch_records: Some(4),
@@ -332,6 +334,29 @@ fn an_invalid_config_changes_nothing() {
     ];
     for values in invalid {
         assert!(matches!(refusal(&metadata, configure("g", values)), GroupRefused::Setting(_)), "{values:?}");
+    }
+}
+
+#[test]
+fn limits_need_level_15_and_one_job_for_each_partition() {
+    for (config, one, two) in [("share.delivery.rate", "1/s", "2/h"), ("share.max.running.records", "1", "2")]
+    {
+        assert_eq!(configure("g", &[(config, two)]).level(), FeatureLevel::SAFE_QUEUES);
+        assert!(cluster(FeatureLevel::HELD_JOBS).check_config_level(config, two).is_err());
+
+        let why = format!(
+            "invalid value '{one}' for {config}: use at least 2 jobs, because the limit is divided among 2 partitions"
+        );
+        let mut metadata = cluster(FeatureLevel::SAFE_QUEUES);
+        accept(&mut metadata, configure("g", &[(config, one)]));
+        assert_eq!(refusal(&metadata, subscribe("g", &[1])).to_string(), why);
+
+        accept(&mut metadata, configure("g", &[(config, two)]));
+        accept(&mut metadata, subscribe("g", &[1, 2]));
+        assert_eq!(refusal(&metadata, configure("g", &[(config, one)])).to_string(), why);
+
+        accept(&mut metadata, add_partition(2, 1));
+        refuse(&metadata, add_partition(2, 2));
     }
 }
 

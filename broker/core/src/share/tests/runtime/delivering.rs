@@ -1,6 +1,7 @@
 //! What a delivery waits for in a group without an order: the commit of a long lock, and a majority's confirmation.
 
 use super::*;
+use crate::share::tests::chosen_limits::limited;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const FROM_THE_START: ShareStart = ShareStart { reset: 1, at: StartAt::Earliest };
@@ -90,4 +91,34 @@ async fn the_end_of_a_handover_resumes_no_deliveries_at_a_stopping_broker() {
     drop(handover);
 
     assert_eq!(partition.acquire(ANN, strictly(1)).await, Ok(Acquired::default()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_a_limit_on_running_jobs_each_lock_is_committed_first_and_its_end_wakes_a_request() {
+    let Leading { runtime, partition, mut log, _view } = leading(Host::default(), LOCK).await;
+    runtime.configure(7, limited("unlimited", Some(1), POLICY));
+
+    let mut acquiring = partition.acquire(ANN, strictly(3));
+    assert!(timeout(Duration::from_millis(500), &mut acquiring).await.is_err());
+    let (acquired, _) = tokio::join!(acquiring, answer(&mut log, true));
+    assert_eq!(listed(&acquired.expect("a record")), [(0, 0, 1)]);
+
+    let mut waiting = partition.ready();
+    assert!(timeout(Duration::from_secs(5), &mut waiting).await.is_err());
+    let accept = accepting(0..1);
+    assert_eq!(tokio::join!(partition.acknowledge(&accept), answer(&mut log, true), waiting).0, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_request_wakes_when_the_rate_allows_the_next_job() {
+    let Leading { runtime, partition, _view, log: _log } = leading(Host::default(), 10 * MINUTE).await;
+    runtime.configure(7, limited("1/m", None, SharePolicy { lock_duration: 10 * MINUTE, ..POLICY }));
+    let begun = Instant::now();
+
+    for offset in 0..3_i64 {
+        partition.ready().await;
+        let acquired = partition.acquire(LockOwner::session(1), strictly(3)).await.expect("a record");
+        assert_eq!(listed(&acquired), [(offset, offset, 1)]);
+        assert_eq!(begun.elapsed().as_secs(), 60 * offset.unsigned_abs());
+    }
 }
