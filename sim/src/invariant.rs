@@ -210,6 +210,12 @@ invariants! {
     X63 = "an operator can end the lock of a running job",
     /// A redrive moves the id to its copy, and sends no job whose id has moved to a later job.
     X65 = "an id has at most one unfinished job",
+    /// They are the key's first unfinished jobs, and no other worker gets the key until all their locks have ended.
+    X66 = "one worker runs the jobs that a key delivers together",
+    /// The log has each lock before its delivery, so a new leader counts that lock.
+    X67 = "no more jobs run than the limit allows",
+    /// A new leader begins without credit.
+    X68 = "a leader delivers no faster than the rate",
     /// Each change of a topic applies once, and only to the offsets that were committed before it.
     X74 = "a group skips no record of an added or recovered partition",
     /// In the partitions that the cut lists, and in the offsets of the groups.

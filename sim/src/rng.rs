@@ -48,6 +48,8 @@ pub enum Stream {
     Holds,
     /// The deadlines and pauses of workers that behave like clients of SQS.
     Receipts,
+    /// The rates and the limits on running jobs of share groups, and whether workers ask for followers.
+    Limits,
 }
 
 impl From<Stream> for u64 {
@@ -72,6 +74,7 @@ impl From<Stream> for u64 {
             Stream::Order => 1 << 34,
             Stream::Holds => 1 << 35,
             Stream::Receipts => 1 << 36,
+            Stream::Limits => 1 << 40,
             Stream::Uploaders => 1 << 34,
             Stream::Reads(host) => 1 << 32 | host,
         }

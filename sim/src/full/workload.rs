@@ -72,6 +72,12 @@ pub(crate) enum Feature {
     Receipts,
     /// A third of the jobs keep failing, in share groups without a backoff or a limit on deliveries.
     Outage,
+    /// Those workers ask an ordered group for several jobs of a key.
+    Followers,
+    /// The share groups have a rate.
+    Rate,
+    /// The share groups have a limit on running jobs.
+    MaxRunning,
     /// An operator purges the share groups.
     Purges,
     /// Retention deletes only the jobs that the share groups have finished.

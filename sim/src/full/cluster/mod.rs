@@ -35,6 +35,7 @@ mod share_delays;
 mod share_expiry;
 mod share_holds;
 mod share_host;
+mod share_limits;
 mod share_locks;
 mod share_receipts;
 mod share_steps;

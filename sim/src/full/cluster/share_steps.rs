@@ -16,8 +16,8 @@ use broker_core::service::share::{
     SharePartition,
 };
 use broker_core::share::{
-    Change, Delay, DelayedJobs, Ledger, LockChange, Moment, Outcome, RecordState, ShareLeader, ShareRuntime,
-    Subscription, Transition,
+    Change, Delay, DelayedJobs, KeyHash, Ledger, LockChange, Moment, Outcome, RecordState, ShareLeader,
+    ShareRuntime, StoredLock, Subscription, Transition,
 };
 use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
 use raft_core::Time;
@@ -26,6 +26,7 @@ use tokio::sync::Semaphore;
 use super::Cluster;
 use super::share_delays::WEEK;
 use super::share_host::Leader;
+use super::share_limits::apply_mutant;
 use super::share_locks::PassedJob;
 use super::tasks::{Place, Then};
 use crate::full::app::shares::each;
@@ -110,6 +111,24 @@ fn drop_deadlines(ledger: &mut Ledger, mutant: Option<Mutant>, usual_ms: impl Fn
     changes.iter().for_each(|change| ledger.apply(change));
 }
 
+/// Gives the locks with own deadlines, which followers have, a key of no record.
+fn forget_keys(ledger: &mut Ledger, wall_ms: i64) {
+    let mut changes = Vec::new();
+
+    for (of, group) in ledger.groups() {
+        for (offsets, lock, own) in group.locks().with_deadlines() {
+            let Some(own) = own else { continue };
+            let serial = wall_ms.unsigned_abs() * 1_000_000 + changes.len() as u64;
+            let lock = Some(StoredLock { key: Some(KeyHash::of(b"forgotten")), ..lock });
+            changes.push(Change {
+                of,
+                transition: Transition::TimedLock(LockChange { serial, offsets, lock }, own),
+            });
+        }
+    }
+    changes.iter().for_each(|change| ledger.apply(change));
+}
+
 impl Cluster {
     /// The runtime on a host, which starts with the first request of its epoch.
     pub(super) fn share_runtime(&mut self, host: usize) -> Checked<Option<Running>> {
@@ -135,6 +154,14 @@ impl Cluster {
             let mut ledger = as_loaded(ledger, self.mutant);
             let usual_ms = |group| now.wall_ms + known[group as usize].lock_duration.as_millis() as i64;
             drop_deadlines(&mut ledger, self.mutant, usual_ms);
+            if self.mutant == Some(Mutant::InheritedFollowerFreesKey) {
+                forget_keys(&mut ledger, now.wall_ms);
+            }
+
+            let has_locks = ledger.groups().any(|(_, group)| group.locks().iter().next().is_some());
+            if self.mutant == Some(Mutant::NewLeaderHasCredit) && !has_locks {
+                now.time = Time::ZERO;
+            }
 
             (ShareLeader::load(epoch, &ledger, now, |group| known[group as usize]), resets)
         });
@@ -183,10 +210,15 @@ impl Cluster {
         group: u64,
         running: &Running,
     ) -> (Box<dyn SharePartition>, u64) {
+        if self.healing.is_some() {
+            self.shares.remove_limits();
+        }
+
         let is_behind = self.healing.is_none() && self.shares.rng.chance(200);
         let reset = self.shares.current(group).reset.saturating_sub(is_behind.into());
         let at = StartAt::Offset(self.shares.starts[group as usize][reset as usize].as_i64());
         let mut policy = self.shares.known_policy(host, group);
+        apply_mutant(&mut policy, self.mutant);
         if self.mutant == Some(Mutant::BoundCountsRanges)
             && self.delays(host, group).len() < policy.max_delayed_records as usize
         {
@@ -258,9 +290,11 @@ impl Cluster {
 
         let request = (owner, self.now);
         let known_owner = self.as_leader_knows(owner);
-        let holder = (owner, self.shares.policy(group).local.is_ordered, limit.lock);
+        let holder = (owner, self.shares.policy(group).local.is_ordered, limit);
         let (version, _) = self.share_pause();
-        let acquiring = async move { (partition.acquire(known_owner, limit).await, partition) };
+        let with_followers = limit.with_followers || self.mutant == Some(Mutant::FollowersForEveryWorker);
+        let passed = AcquireLimit { with_followers, ..limit };
+        let acquiring = async move { (partition.acquire(known_owner, passed).await, partition) };
         self.spawn(host, acquiring, move |it, (acquired, partition)| {
             let mut acquired = acquired.unwrap_or_default();
             let of = Subscription { group, reset: running.resets.borrow()[&group] };
@@ -287,6 +321,12 @@ impl Cluster {
                     delays.iter().any(|(at, delay)| delay.failures == 0 && at.contains(&first.offsets.start));
                 first.delivery_count += u16::from(is_scheduled);
             }
+            if it.mutant == Some(Mutant::FollowersWithoutFirstJob)
+                && with_followers
+                && acquired.records.len() > 1
+            {
+                acquired.records.remove(0);
+            }
             it.note(host, "acquire", it.shares.partition, acquired.count(), || {
                 format!("{of:?} {owner:?} {:?}", acquired.records)
             });
@@ -299,6 +339,9 @@ impl Cluster {
             let checked =
                 it.shares.book.borrow_mut().delivered(clocks, (epoch, of), holder, &acquired, records);
             checked.map_err(|breach| it.share_violation(host, breach))?;
+
+            let checked = it.shares.book.borrow_mut().check_limits(request.1..it.now, (epoch, of), &acquired);
+            checked.map_err(|violation| it.share_violation(host, violation))?;
             respond(it, Some((epoch, acquired)))
         })
     }

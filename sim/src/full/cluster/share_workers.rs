@@ -88,7 +88,7 @@ impl Cluster {
             bytes: rng.below(most * 100) as usize,
             is_first: rng.chance(900),
             lock,
-            with_followers: false,
+            with_followers: worker.uses_receipts && self.shares.limits.has_followers,
         };
         self.remote(
             Call::Request,

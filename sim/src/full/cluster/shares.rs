@@ -6,6 +6,7 @@
 //! | `share_delays` | which records wait for their time |
 //! | `share_holds` | the configs and the operations of job queues |
 //! | `share_receipts` | the clients that behave like those of SQS |
+//! | `share_limits` | the rate, the limit on running jobs, and followers |
 //! | `share_locks` | the turns of failing jobs, and the operator who ends locks |
 //! | `share_steps`, `share_host` | run the real [`ShareRuntime`](broker_core::share::ShareRuntime), and do its I/O |
 
@@ -22,6 +23,7 @@ use raft_core::{GroupId, LogIndex};
 use super::Cluster;
 use super::share_delays::Delays;
 use super::share_holds::Holds;
+use super::share_limits::Limits;
 use super::share_receipts::Receipts;
 use super::share_steps::Running;
 use super::tasks::Place;
@@ -46,6 +48,7 @@ pub(super) struct Shares {
     pub(super) delays: Delays,
     pub(super) holds: Holds,
     pub(super) receipts: Receipts,
+    pub(super) limits: Limits,
     /// Decides how sessions end.
     pub(super) order_rng: Rng,
     /// The one partition that the share groups read. `None` if the history has none.
@@ -54,7 +57,7 @@ pub(super) struct Shares {
     /// The cluster metadata: where each group starts, by the number of its reset.
     pub(super) starts: Vec<Vec<Offset>>,
     /// The host that is cut off from the managers for good, and the configs that it has last heard of.
-    cut_off: (usize, Vec<SharePolicy>),
+    pub(super) cut_off: (usize, Vec<SharePolicy>),
     pub(super) leaders: BTreeMap<usize, Running>,
     /// For each host, when the last stall of its reads ends.
     pub(super) read_stalls: BTreeMap<usize, Micros>,
@@ -116,6 +119,9 @@ impl Shares {
         let mut receipts = Receipts::new(seed, holds.is_on, mutant);
         policies.iter_mut().for_each(|policy| receipts.configure(policy));
 
+        let limits = Limits::new(seed, mutant);
+        policies.iter_mut().for_each(|policy| policy.local.limits = limits.chosen);
+
         let mut old_policies = policies.clone();
         old_policies[0].local.is_ordered &= mutant != Some(Mutant::OldConfigsIgnoreOrder);
 
@@ -144,6 +150,7 @@ impl Shares {
             delays,
             holds,
             receipts,
+            limits,
             order_rng,
         }
     }

@@ -768,6 +768,30 @@ mutants! {
     UnlimitedTakenForDefault = 252, "unlimited taken for the default",
         workload: Shares + Receipts, invariant: "X53", origin: "the design of the SQS endpoint";
 
+    /// A new leader does not know the keys of running followers, and gives such a key to a second worker.
+    InheritedFollowerFreesKey = 360, "inherited follower frees its key",
+        workload: Shares + Order + Receipts + Followers, invariant: "X66", origin: "the design of FIFO receives";
+
+    /// A worker gets followers without the job that they follow.
+    FollowersWithoutFirstJob = 361, "followers without their first job",
+        workload: Shares + Order + Receipts + Followers, invariant: "X66", origin: "the design of FIFO receives";
+
+    /// Every worker of an ordered group gets followers, although it runs its jobs side by side.
+    FollowersForEveryWorker = 362, "followers for every worker",
+        workload: Shares + Order, invariant: "X39", origin: "the design of FIFO receives";
+
+    /// A leader allows one running job more than the limit.
+    OneRunningJobTooMany = 363, "one running job too many",
+        workload: Shares + MaxRunning, invariant: "X67", origin: "the design of a queue's limits";
+
+    /// A leader delivers at twice the rate, as if it had the share of two partitions.
+    RateDoubled = 364, "rate doubled",
+        workload: Shares + Rate, invariant: "X68", origin: "the design of a queue's limits";
+
+    /// A new leader assumes that the group was idle, and delivers a burst.
+    NewLeaderHasCredit = 365, "new leader has credit",
+        workload: Shares + Rate, invariant: "X68", origin: "the design of a queue's limits";
+
     /// A queue deletes its old records as any topic does, and with them the jobs that no worker has run.
     RetentionIgnoresJobs = 165, "retention ignores jobs",
         workload: Shares + QueueRetention, invariant: "X57", origin: "Flotilla's first queues";

@@ -1,8 +1,10 @@
-//! What the workers of share groups may rely on (X17 to X20, X26, X27, X34, X39, X40, X42, X47 to X49, X51 and X53).
+//! What the workers of share groups may rely on (X17 to X20, X26, X27, X34, X39, X40, X42, X47 to X49, X51, X53
+//! and X66).
 //!
 //! The book hears of each delivery and acknowledgement from the leader that made it. An entry of the log may move a record only as
 //! its last delivery has ended, or because the group cannot see the record.
 
+mod limits;
 mod locks;
 mod named;
 mod receipts;
@@ -12,12 +14,15 @@ use std::ops::Range;
 use std::time::Duration;
 
 use broker_core::record::{Isolation, LeaderEpoch, Offset};
-use broker_core::service::share::{AcknowledgeType, Acknowledgements, Acquired, LockOwner, SessionEnd};
+use broker_core::service::share::{
+    AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, LockOwner, SessionEnd,
+};
 use broker_core::share::{
     Archiving, Cause, Change, Delay, Ledger, Outcome, RecordState, Settle, SharePolicy, Subscription,
     Transition,
 };
 
+use self::limits::Rates;
 pub(crate) use self::locks::{CONFIRMATION_LASTS, LONGEST_VOLATILE_LOCK};
 use self::receipts::Receipts;
 use super::delivery::{Delivery, UNLIMITED};
@@ -33,7 +38,7 @@ use super::violation::{BrokenInvariant, demand};
 use crate::full::app::compaction::{Ledger as Records, records_of};
 use crate::full::marks::Mark;
 use crate::full::plan::Micros;
-use crate::invariant::Invariant::{X17, X18, X19, X20, X26, X27, X34, X39, X40, X48, X49, X51, X53};
+use crate::invariant::Invariant::{X17, X18, X19, X20, X26, X27, X34, X39, X40, X48, X49, X51, X53, X66};
 
 /// The most by which the wall clocks of two leaders differ, in milliseconds.
 pub(crate) const SKEW_MS: i64 = 300;
@@ -64,6 +69,9 @@ pub(crate) struct Book {
     pub(crate) retention: Option<QueueRetention>,
     ids: Ids,
     receipts: Receipts,
+    rates: Rates,
+    /// Whether the groups began with a limit on running jobs, and so may store any lock before its delivery.
+    had_max_running: bool,
     /// The epoch in which a replacement has cancelled each record.
     replaced: BTreeMap<(Subscription, Offset), LeaderEpoch>,
     turns: BTreeMap<(LeaderEpoch, Subscription), Turns>,
@@ -81,7 +89,8 @@ pub(crate) struct Book {
 impl Book {
     pub(crate) fn new(policies: Vec<SharePolicy>, topic_delay: Option<Duration>) -> Self {
         let first_limits = policies.iter().map(|policy| policy.delivery_count_limit).collect();
-        Self { policies, first_limits, topic_delay, ..Self::default() }
+        let had_max_running = policies.iter().any(|policy| policy.local.limits.max_running.is_some());
+        Self { policies, first_limits, had_max_running, topic_delay, ..Self::default() }
     }
 
     /// The held records of a group.
@@ -92,17 +101,21 @@ impl Book {
     }
 
     /// A leader has locked records for a worker. `was_ordered` says whether the group was ordered when the worker
-    /// asked, and `lock` is the duration that the worker has chosen.
+    /// asked, and `limit` is its request.
     pub(crate) fn delivered(
         &mut self,
         (now, wall_ms): (Micros, i64),
         (epoch, of): (LeaderEpoch, Subscription),
-        (owner, was_ordered, lock): (LockOwner, bool, Option<Duration>),
+        (owner, was_ordered, limit): (LockOwner, bool, AcquireLimit),
         acquired: &Acquired,
         records: &Records,
     ) -> Result<(), BrokenInvariant> {
         let mut policy = self.policies[of.group as usize];
         policy.local.is_ordered = was_ordered;
+        let lock = limit.lock;
+
+        let offsets = acquired.records.iter().flat_map(|it| each(&it.offsets));
+        let together: BTreeSet<_> = offsets.filter(|_| limit.with_followers).collect();
 
         let sent = records_of(&acquired.batches.concat().into()).map_err(|seen| (X19, seen))?;
         let all = acquired.records.iter().flat_map(|it| each(&it.offsets).map(|at| (at, it.delivery_count)));
@@ -121,7 +134,7 @@ impl Book {
             self.check_not_replaced((epoch, of, offset))?;
             self.check_long_lock((epoch, of, offset), (owner, count), lock)?;
             if policy.local.is_ordered {
-                self.check_order(now, (epoch, of, offset), (owner, count), records)
+                self.check_order(now, (epoch, of, offset), (owner, count), &together, records)
                     .map_err(|(invariant, seen)| (invariant, format!("{}, {seen}", what())))?;
             }
 
@@ -214,6 +227,7 @@ impl Book {
 
         for (&group, tally) in tallies {
             let policy = self.policies[group as usize];
+            self.rates.inherit((epoch, group), clocks.0);
             for (offset, lock) in &tally.locks {
                 let key = (epoch, Subscription { group, reset: tally.reset }, *offset);
                 let mut delivery = Delivery::new(
@@ -237,24 +251,30 @@ impl Book {
         self.hit_if(has_deadline, Mark::DeadlineInherited);
     }
 
-    /// An ordered group delivers a record. An error's text continues a sentence about that delivery.
+    /// An ordered group delivers a record. `together` lists the records of the response, if the worker has asked for
+    /// followers. An error's text continues a sentence about the delivery.
     fn check_order(
         &mut self,
         now: Micros,
         (epoch, of, offset): (LeaderEpoch, Subscription, Offset),
         holder: (LockOwner, u16),
+        together: &BTreeSet<Offset>,
         records: &Records,
     ) -> Result<(), BrokenInvariant> {
         let tally = self.tally(epoch, of).ok_or_else(|| (X40, "before the group has begun".to_owned()))?;
         let keys = Keys { records, policy: self.policies[of.group as usize], tally };
-        let has_same_key =
-            |other: Offset| other != offset && keys.of(other).is_some_and(|key| Some(key) == keys.of(offset));
+        let has_same_key = |other: Offset| {
+            other != offset
+                && !together.contains(&other)
+                && keys.of(other).is_some_and(|key| Some(key) == keys.of(offset))
+        };
 
         let earlier = keys.unfinished_before(offset).find(|earlier| has_same_key(*earlier));
         let held =
             earlier.into_iter().chain([offset]).find(|at| matches!(tally.state(*at), RecordState::Held(_)));
         demand!(held.is_none(), X49, "while offset {held:?} holds the key");
-        demand!(earlier.is_none(), X39, "before offset {earlier:?} with the same key is finished");
+        let invariant = if together.is_empty() { X39 } else { X66 };
+        demand!(earlier.is_none(), invariant, "before offset {earlier:?} with the same key is finished");
 
         let stored = tally.locks.get(&offset).map(|lock| (lock.owner, lock.delivery_count));
         demand!(stored == Some(holder), X40, "but the log has the lock {stored:?}");
@@ -268,7 +288,8 @@ impl Book {
         // If a job began without an order and its record is gone, the leader cannot know its key.
         let rival = running
             .find(|((.., other), last)| has_same_key(*other) && (last.knows_key || !keys.is_gone(*other)));
-        demand!(rival.is_none(), X40, "while its key has the lock {rival:?}");
+        let is_follower = rival.is_some_and(|((.., other), last)| *other > offset && last.knows_key);
+        demand!(rival.is_none(), if is_follower { X66 } else { X40 }, "while its key has the lock {rival:?}");
 
         let mut seen = BTreeSet::new();
         let has_passed =
@@ -366,7 +387,9 @@ impl Book {
     /// A leader has seen the session of a worker end.
     pub(crate) fn released(&mut self, epoch: LeaderEpoch, owner: LockOwner, end: SessionEnd) {
         for ((at, of, _), last) in self.deliveries.iter_mut().filter(|(_, it)| it.owner == owner) {
-            let has_stopped = end == SessionEnd::Closed || !self.policies[of.group as usize].local.is_ordered;
+            let local = self.policies[of.group as usize].local;
+            let has_stopped =
+                end == SessionEnd::Closed || !local.is_ordered && local.limits.max_running.is_none();
             if *at == epoch && has_stopped {
                 last.end.get_or_insert(AcknowledgeType::Release);
             }
@@ -456,6 +479,7 @@ impl Book {
                 X27,
                 "has {begun} records under way in group {group}, which allows {most}"
             );
+            self.check_running(*group, tally.locks.len())?;
         }
         self.tallies.insert(epoch, tallies);
         Ok(())

@@ -1,6 +1,6 @@
 //! How long the ready keys of an ordered group wait for their turn at one leader (X48).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use broker_core::record::Offset;
 use broker_core::share::RecordState;
@@ -36,11 +36,13 @@ impl Turns {
             RecordState::Deferred(delay) => delay.due_ms <= wall_ms,
             _ => false,
         };
+        // The followers of a record share its turn.
+        let delivered: BTreeSet<_> = offsets.iter().filter_map(|offset| keys.of(*offset)).collect();
         let mut earlier = std::mem::take(&mut self.passes);
 
         for ready in keys.first_idle(self.read_until).filter(is_ready) {
             let mut passes = earlier.remove(&ready).unwrap_or_default();
-            for key in offsets.iter().filter_map(|offset| keys.of(*offset)) {
+            for &key in &delivered {
                 let count = passes.entry(key.clone()).or_default();
                 *count += 1;
                 if *count > PASSES_MAX {

@@ -265,10 +265,11 @@ impl Book {
         };
 
         for deadline in each(&change.offsets).map(|offset| ((epoch, of, offset), wall_ms)) {
-            // A long lock, and any lock of an ordered group, is stored before the delivery.
+            // A long lock, and any lock of an ordered or limited group, is stored before the delivery.
             let chosen = change.lock.and_then(|lock| self.receipts.choosers.get(&lock.owner.0));
             let is_granted = self.receipts.granted.contains(&deadline)
                 || chosen.is_some_and(|duration| *duration > LONGEST_VOLATILE_LOCK)
+                || self.had_max_running
                 || self.policies[of.group as usize].local.is_ordered;
             demand!(
                 is_granted,
