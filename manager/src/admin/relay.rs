@@ -36,7 +36,9 @@ const MAX_RESPONSE_BYTES: usize = 16 << 20;
 #[derive(Clone)]
 pub(crate) struct Brokers {
     addresses: Arc<[HostPort]>,
+    /// Opens a connection for each change, so that a refused connection proves that nothing has changed.
     client: HttpClient,
+    reader: HttpClient,
     /// Whether brokers take this manager for a node, which may do everything.
     is_node: bool,
     /// Whether clients that have not logged in reach the data.
@@ -52,8 +54,10 @@ impl Brokers {
         is_open: bool,
     ) -> Self {
         let is_node = certificates.is_some();
-        let client = HttpClient::new(certificates.map_or(Tls::Off, Tls::Node), MAX_RESPONSE_BYTES);
-        Self { addresses: addresses.into(), client, is_node, is_open, first: Arc::default() }
+        let tls = certificates.map_or(Tls::Off, Tls::Node);
+        let client = HttpClient::new(tls.clone(), MAX_RESPONSE_BYTES);
+        let reader = HttpClient::new(tls, MAX_RESPONSE_BYTES).keeping_alive();
+        Self { addresses: addresses.into(), client, reader, is_node, is_open, first: Arc::default() }
     }
 
     /// The brokers and the target for a request, with the client whose ACLs the broker applies.
@@ -78,7 +82,9 @@ impl Brokers {
         // No one checks this password, because the user's name only adds that user's deny ACLs.
         let login = headers.get(AUTHORIZATION).and_then(|value| PlainLogin::of_header(value.to_str().ok()?));
         let user = login.map(|login| login.user().as_str().to_owned());
-        (Self { client: self.client.relaying(Caller { user, from }), ..self }, target.to_owned())
+        let caller = Caller { user, from };
+        let client = self.client.relaying(caller.clone());
+        (Self { client, reader: self.reader.relaying(caller), ..self }, target.to_owned())
     }
 
     /// The response of the first broker that answers. A change goes to a second broker only if the first has not got it.
@@ -96,6 +102,7 @@ impl Brokers {
         }
         let path = target.split('?').next().unwrap_or_default();
         let only_reads = method.is_safe() || method == Method::POST && path.ends_with("/search");
+        let client = if only_reads { &self.reader } else { &self.client };
         let deadline = Instant::now() + ALL_WITHIN;
         let (count, first) = (self.addresses.len(), self.first.load(Ordering::Relaxed));
         for place in
@@ -103,7 +110,7 @@ impl Brokers {
         {
             let deadline = if only_reads { deadline.min(Instant::now() + ONE_WITHIN) } else { deadline };
             let sending =
-                self.client.send_body(&self.addresses[place], method.as_str(), target, None, body.clone());
+                client.send_body(&self.addresses[place], method.as_str(), target, None, body.clone());
             let sent = timeout_at(deadline, sending).await;
             if !sent
                 .as_ref()

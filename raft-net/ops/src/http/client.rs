@@ -1,5 +1,5 @@
 //! An HTTP client for small requests within the cluster, which never uses a proxy. A connection is reused if its server
-//! keeps it open, which Flotilla's own servers do not.
+//! keeps it open, which Flotilla's own servers do only [on request](HttpClient::keeping_alive).
 
 use std::error::Error;
 use std::io;
@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, HOST, HeaderValue};
 use hyper::{HeaderMap, Request, StatusCode, Uri};
 use hyper_util::client::legacy::connect::capture_connection;
 use raft_net::{Certificates, HostPort};
@@ -80,6 +80,7 @@ pub struct HttpClient {
     authorization: Option<HeaderValue>,
     /// The client whose requests this client relays.
     caller: Option<Caller>,
+    asks_to_keep_alive: bool,
 }
 
 impl HttpClient {
@@ -97,6 +98,7 @@ impl HttpClient {
             max_body_bytes,
             authorization: None,
             caller: None,
+            asks_to_keep_alive: false,
         }
     }
 
@@ -112,6 +114,13 @@ impl HttpClient {
     #[must_use]
     pub fn relaying(self, caller: Caller) -> Self {
         Self { caller: Some(caller), ..self }
+    }
+
+    /// The same client, which asks servers to keep its connections open, and so saves a TLS handshake for each request.
+    /// A request fails if its server closes the connection at that moment, so use this only for reads.
+    #[must_use]
+    pub fn keeping_alive(self) -> Self {
+        Self { asks_to_keep_alive: true, ..self }
     }
 
     /// Sends a request, with a bearer token if there is one. `target` is the path and the query.
@@ -147,6 +156,9 @@ impl HttpClient {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         } else if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
+        }
+        if self.asks_to_keep_alive {
+            request = request.header(CONNECTION, "keep-alive");
         }
         if let Some(caller) = &self.caller {
             request = request.header(relay::HEADER, caller.encode());
