@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use manager_metadata::access::{Access, Effect, EntityName, Mismatch, QuotaEntity, Resource, UserName, Who};
+use manager_metadata::access::{Access, Effect, EntityName, Mismatch, QuotaEntity, Resource, UserName};
 use manager_metadata::alerts::Alerts;
 use manager_metadata::finding::{Reader, Subject};
 use manager_metadata::{FeatureLevel, Metadata};
@@ -15,7 +15,7 @@ const MAX_NAMED: usize = 20;
 
 /// A deny that matches no client admits the client that it should keep out.
 pub(super) fn problem(access: &Access) -> Option<Problem> {
-    let text = unmatched(access, users_with(access, Effect::Deny))?;
+    let text = unmatched(access, access.subjects_with(Effect::Deny))?;
     Some(ProblemKind::IneffectiveAcl.of_cluster(format!("a deny ACL keeps out no client, because {text}")))
 }
 
@@ -46,7 +46,7 @@ pub(super) fn notices(metadata: &Metadata, reader: &Reader) -> impl Iterator<Ite
         _ => None,
     });
     let found = [
-        ("an allow ACL", unmatched(access, users_with(access, Effect::Allow))),
+        ("an allow ACL", unmatched(access, access.subjects_with(Effect::Allow))),
         ("a quota", unmatched(access, limited)),
         ("a superuser's name", unmatched(access, access.superusers())),
     ];
@@ -129,13 +129,6 @@ fn listed(mut names: impl Iterator<Item = String>) -> Option<String> {
     })
 }
 
-fn users_with(access: &Access, effect: Effect) -> impl Iterator<Item = &UserName> {
-    access.rules().filter_map(move |rule| match &rule.who {
-        Who::User(user) if rule.effect == effect => Some(user),
-        _ => None,
-    })
-}
-
 /// Explains the first of these users that no client can be, and counts the others. Equal users must be neighbours.
 fn unmatched<'a>(access: &Access, users: impl Iterator<Item = &'a UserName>) -> Option<String> {
     let mut previous = None;
@@ -153,7 +146,7 @@ fn unmatched<'a>(access: &Access, users: impl Iterator<Item = &'a UserName>) -> 
 #[cfg(test)]
 mod tests {
     use manager_metadata::Command;
-    use manager_metadata::access::{AccessChange, AclBinding, Operation, Pattern};
+    use manager_metadata::access::{AccessChange, AclBinding, Operation, Pattern, Who};
     use manager_metadata::configs::{ConfigChange, ConfigResource};
     use manager_metadata::groups::GroupChange;
     use manager_metadata::testing::{apply_all, create, newest_cluster, topic_id};

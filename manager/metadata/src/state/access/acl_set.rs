@@ -6,6 +6,7 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Serialize};
 
 use super::acls::{AclBinding, Effect, Operation, Pattern, Resource, Who};
+use super::{UserName, is_subject};
 
 /// The ACLs, sorted, with indexes of their resources and of what they allow on any topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +19,8 @@ pub(in crate::state) struct AclSet {
     pub(super) resources: RedBlackTreeMapSync<Resource<Pattern>, usize>,
     /// How many ACLs deny.
     pub(super) denials: usize,
+    /// How many ACLs with each effect name each user that looks like a certificate's subject. Never zero.
+    pub(super) subjects: RedBlackTreeMapSync<(Effect, UserName), usize>,
 }
 
 type Grant = (Who, Operation, Option<IpAddr>);
@@ -51,6 +54,11 @@ impl AclSet {
 
     fn count(&mut self, acl: &AclBinding, change: isize) {
         add(&mut self.resources, acl.resource.clone(), change);
+        if let Who::User(user) = &acl.who
+            && is_subject(user.as_str())
+        {
+            add(&mut self.subjects, (acl.effect, user.clone()), change);
+        }
         if acl.effect == Effect::Deny {
             self.denials = self.denials.saturating_add_signed(change);
         }

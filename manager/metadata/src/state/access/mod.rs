@@ -248,6 +248,11 @@ impl Access {
         self.rules.sorted.iter()
     }
 
+    /// The users of the ACLs with this effect whose names look like a certificate's subject, sorted.
+    pub fn subjects_with(&self, effect: Effect) -> impl Iterator<Item = &UserName> {
+        self.rules.subjects.keys().filter(move |(named, _)| *named == effect).map(|(_, user)| user)
+    }
+
     /// The ACLs that a link has copied from the cluster with this id, sorted.
     pub fn rules_copied_from<'a>(&'a self, cluster: &'a str) -> impl Iterator<Item = &'a AclBinding> {
         self.copies.iter().filter(move |(_, source)| source == cluster).map(|(acl, _)| acl)
