@@ -98,6 +98,9 @@ EVERY_OPERATION = """
     broker GET /topics/mail/jobs?consumer=mail&max=10&state=waiting
     broker GET /topics/mail/jobs?consumer=mail&max=10&state=scheduled
     broker GET /topics/mail/jobs?consumer=mail&max=10&state=running
+    broker GET /topics/mail/jobs?consumer=mail&max=10&state=delayed&order=due
+    broker GET /topics/mail/jobs?consumer=mail&max=10&order=newest
+    broker GET /topics/mail/dead-letters?consumer=mail&max=10&order=newest
     broker GET /topics/mail/dead-letters?consumer=mail&max=10
     broker GET /queues/mail/jobs?id=succeeded
     broker GET /queues/mail/jobs/$failed
@@ -315,7 +318,11 @@ TARGETS = [
         sizes=(0, 1_000_000),
         setup=f"{MAIL}\nschedule mail 1\nsend mail $size",
         limit=3,
-        script="broker GET /topics/mail/jobs?consumer=mail&state=scheduled",
+        script="""
+            broker GET /topics/mail/jobs?consumer=mail&state=scheduled
+            broker GET /topics/mail/jobs?consumer=mail&state=delayed&order=due
+            broker GET /topics/mail/jobs?consumer=mail&state=running&order=newest
+        """,
     ),
     Comparison(
         "queues",

@@ -103,6 +103,11 @@ impl FetchedBatch {
         self.batch.end_offset().as_i64()
     }
 
+    /// The largest timestamp of its records.
+    pub fn max_timestamp_ms(&self) -> i64 {
+        self.batch.header().max_timestamp
+    }
+
     /// The new records of the batch, in their order.
     ///
     /// # Errors

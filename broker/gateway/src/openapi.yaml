@@ -570,20 +570,25 @@ paths:
     parameters: [{$ref: '#/components/parameters/topic'}]
     get:
       operationId: listJobs
-      summary: Lists the unfinished and held jobs of a share group by partition and offset, without locking them
+      summary: Lists the unfinished and held jobs of a share group in pages, without locking them
       x-access: '`read` on the topic and the group'
       parameters:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
         - name: state
           in: query
-          schema: {type: string, enum: [waiting, blocked, scheduled, retrying, running, failing, held]}
-          description: Lists only the jobs in this state
+          schema: {type: string, enum: [waiting, blocked, scheduled, retrying, delayed, running, failing, held]}
+          description: Lists only the jobs in this state. `delayed` means scheduled or retrying
         - {name: key, in: query, schema: {type: string}, description: 'Lists only the jobs with this key'}
         - {name: key_base64, in: query, schema: {type: string}, description: The same for a key in base64}
         - name: max
           in: query
           schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
           description: The maximum number of jobs to list, up to 1000
+        - name: order
+          in: query
+          schema: {type: string, enum: [id, due, newest], default: id}
+          description: '`id`: by partition and offset. `due`: the oldest due job first, then the delayed jobs by due time. `newest`'
+        - {name: cursor, in: query, schema: {type: string}, description: The `next_cursor` of the previous page}
       responses:
         '200':
           description: OK
@@ -593,10 +598,11 @@ paths:
                 type: object
                 required: [jobs, more]
                 properties:
-                  more: {type: boolean, description: 'Whether the list was cut short, at `max` or after 10 seconds'}
+                  more: {type: boolean, description: 'Whether the list continues. A page ends at `max` or after 3 seconds'}
+                  next_cursor: {type: [string, 'null'], description: Selects the next page. Null at the end of the list}
                   keys:
                     type: array
-                    description: Up to ten keys of an ordered group that are held, or have the most blocked jobs
+                    description: On the first page, up to ten keys that are held, or have the most blocked jobs
                     items:
                       type: object
                       properties:
@@ -927,14 +933,19 @@ paths:
           in: query
           schema: {type: integer, minimum: 1, maximum: 1000}
           description: 'The maximum number of dead letters to list. Default: 100'
+        - name: order
+          in: query
+          schema: {type: string, enum: [id, due, newest], default: id}
+          description: '`id`: by the partition and offset of the dead letter. `due`: the oldest first. `newest`'
+        - {name: cursor, in: query, schema: {type: string}, description: The `next_cursor` of the previous page}
         - name: partition
           in: query
           schema: {type: integer}
-          description: 'The partition at which to continue: `next.partition` of the previous response'
+          description: 'Instead of a cursor: `next.partition` of the previous page'
         - name: offset
           in: query
           schema: {type: integer}
-          description: 'The offset at which to continue: `next.offset` of the previous response'
+          description: 'Instead of a cursor: `next.offset` of the previous page'
       responses:
         '200':
           description: OK
@@ -975,7 +986,8 @@ paths:
                     type: [object, 'null']
                     required: [partition, offset]
                     properties: {partition: {type: integer}, offset: {type: integer}}
-                    description: Where the list continues. Null at the end of the list
+                    description: Where a list in the order `id` continues. Otherwise null
+                  next_cursor: {type: [string, 'null'], description: Selects the next page. Null at the end of the list}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{AddAssign, Range, SubAssign};
 use std::sync::Arc;
 
-use super::ledger::{count, overlap};
+use super::ledger::{ALL, count, overlap};
 use super::settle::Delay;
 use crate::record::Offset;
 
@@ -59,6 +59,7 @@ struct Chunk {
     entries: Arc<Vec<Entry>>,
     totals: Totals,
     earliest_ms: i64,
+    latest_ms: i64,
 }
 
 type Entry = (Range<Offset>, Wait);
@@ -145,6 +146,41 @@ impl Delays {
             }
             Some(entry)
         })
+    }
+
+    /// The first `most` wanted records among these offsets from the place `from` on, in the order of their times and
+    /// then of their offsets. It reads only the chunks whose times overlap those of the result.
+    pub(super) fn earliest(
+        &self,
+        offsets: &Range<Offset>,
+        from: (i64, Offset),
+        most: usize,
+        is_wanted: impl Fn(Wait) -> bool,
+    ) -> Vec<Offset> {
+        let mut found = BTreeSet::new();
+        let mut limit = (i64::MAX, ALL.end);
+
+        for &(earliest_ms, start) in &self.by_time {
+            if (earliest_ms, start) > limit {
+                break;
+            }
+            let chunk = &self.chunks[&start];
+            let entries = if chunk.latest_ms < from.0 { &[] } else { chunk.entries_from(offsets.start) };
+
+            for (range, wait) in entries.iter().filter(|(_, wait)| wait.due_ms >= from.0 && is_wanted(*wait))
+            {
+                let Range { start, end } = overlap(range, offsets);
+                let mut next = from.max((wait.due_ms, start));
+                while next.1 < end && next < limit {
+                    found.insert(next);
+                    if found.len() > most {
+                        limit = found.pop_last().unwrap_or(limit);
+                    }
+                    next.1 = next.1.plus(1);
+                }
+            }
+        }
+        found.into_iter().map(|(_, offset)| offset).collect()
     }
 
     pub(super) fn totals_within(&self, offsets: &Range<Offset>) -> Totals {
@@ -266,6 +302,8 @@ impl Delays {
             self.by_time.insert((chunk.earliest_ms, start));
         }
 
+        chunk.latest_ms = chunk.latest_ms.max(entry.1.due_ms);
+
         let mut added = Totals::of(&entry);
         let entries = Arc::make_mut(&mut chunk.entries);
         match entries.last_mut().filter(|last| continues(last, &entry)) {
@@ -338,6 +376,7 @@ impl Delays {
             assert_eq!(*start, chunk.entries[0].0.start, "a chunk is filed under its first offset");
             assert!(chunk.entries.len() <= CHUNK_ENTRIES, "a chunk is split when it is full");
             assert_eq!((chunk.totals, chunk.earliest_ms), (expected.totals, expected.earliest_ms));
+            assert_eq!(chunk.latest_ms, expected.latest_ms);
             assert!(self.by_time.contains(&(chunk.earliest_ms, *start)), "each chunk has its time");
             totals += chunk.totals;
         }
@@ -347,7 +386,7 @@ impl Delays {
 
 impl PartialEq for Delays {
     fn eq(&self, other: &Self) -> bool {
-        self.within(super::ledger::ALL, Among::All).eq(other.within(super::ledger::ALL, Among::All))
+        self.within(ALL, Among::All).eq(other.within(ALL, Among::All))
     }
 }
 
@@ -367,11 +406,13 @@ impl Chunk {
     fn new(entries: Vec<Entry>) -> Self {
         let mut totals = Totals::default();
         let mut earliest_ms = i64::MAX;
+        let mut latest_ms = i64::MIN;
         for entry in &entries {
             totals += Totals::of(entry);
             earliest_ms = earliest_ms.min(entry.1.due_ms);
+            latest_ms = latest_ms.max(entry.1.due_ms);
         }
-        Self { entries: Arc::new(entries), totals, earliest_ms }
+        Self { entries: Arc::new(entries), totals, earliest_ms, latest_ms }
     }
 
     fn end(&self) -> Offset {
@@ -421,7 +462,6 @@ mod tests {
     use rangemap::RangeMap;
 
     use super::*;
-    use crate::share::ledger::ALL;
 
     fn offsets(start: i64, length: i64) -> Range<Offset> {
         Offset::new(start)..Offset::new(start + length)
@@ -501,6 +541,14 @@ mod tests {
                 let expected: Vec<_> = expected.filter(|(at, _)| !at.is_empty()).collect();
                 let records: u64 = expected.iter().map(|(at, _)| count(at)).sum();
 
+                let from = (start / 4, range.start);
+                let places = expected.iter().flat_map(|(at, wait)| {
+                    (0..count(at) as u32).map(move |nth| (wait.due_ms, at.start.plus(nth)))
+                });
+                let places: BTreeSet<_> = places.collect();
+                let earliest: Vec<_> = places.range(from..).take(9).map(|(_, offset)| *offset).collect();
+
+                prop_assert_eq!(delays.earliest(&wanted, from, 9, |_| true), earliest);
                 prop_assert_eq!(delays.totals_within(&wanted).records, records);
                 prop_assert_eq!(delays.first_within(&wanted), expected.first().map(|(at, _)| at.start));
                 prop_assert_eq!(delays.within(wanted, Among::All).collect::<Vec<_>>(), expected);

@@ -1,6 +1,7 @@
 //! A share-partition as requests use it.
 
 use std::future::pending;
+use std::iter::successors;
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
 
-use super::ledger::ALL;
+use super::ledger::{ALL, overlap};
 use super::moment::later;
 use super::policy::SharePolicy;
 use super::portable::QueueState;
@@ -21,8 +22,8 @@ use crate::record::{Isolation, LeaderEpoch, Offset, now_ms};
 use crate::search::Search;
 use crate::service::PartitionError;
 use crate::service::share::{
-    Acknowledgements, AcquireLimit, Acquired, JobChange, JobQuery, LockEnd, LockOwner, Purge, ShareError,
-    SharePartition, Unchanged, UnfinishedJobs,
+    Acknowledgements, AcquireLimit, Acquired, JobChange, JobQuery, JobState, LockEnd, LockOwner, Purge,
+    ShareError, SharePartition, Unchanged, UnfinishedJobs,
 };
 
 /// The most ranges in one list of unfinished jobs.
@@ -61,6 +62,26 @@ impl ShareRuntime {
 }
 
 impl Handle {
+    /// Up to `most` ranges that contain all unread records among these offsets that are not due. The index knows the
+    /// newest timestamp of each block of the log, so no record is read.
+    fn scheduled_blocks(&self, offsets: &Range<Offset>, most: usize) -> Vec<Range<Offset>> {
+        let Some(schedule) = self.runtime.schedule() else { return Vec::new() };
+        let timestamp_ms = schedule.wall_ms.saturating_sub(later(0, schedule.delay));
+        let unseen = self.runtime.lock().queue(self.of).map_or(offsets.end, |queue| queue.unseen);
+
+        let block_from = |from: Offset| {
+            let block = self.runtime.partition.search_range(from, timestamp_ms)?;
+            Some(overlap(&block, offsets)).filter(|block| !block.is_empty())
+        };
+        let blocks = successors(block_from(offsets.start.max(unseen)), |block| block_from(block.end));
+
+        let mut blocks: Vec<_> = blocks.take(most).collect();
+        if let Some(last) = blocks.get_mut(most - 1) {
+            last.end = offsets.end;
+        }
+        blocks
+    }
+
     /// Waits until the records of expired locks are available, so that the worker's next request finds them.
     async fn expire_locks(&self) {
         let number = self.runtime.with(|leader, now| {
@@ -209,20 +230,32 @@ impl SharePartition for Handle {
         let end = if query.includes_unstable { view.high_watermark } else { stable_end };
         let offsets = from.max(view.log_start)..end;
 
+        let most = query.most_ranges.unwrap_or(RANGES_MAX).clamp(1, RANGES_MAX);
+        let skips_backlog = query.admits(JobState::Scheduled) && !query.admits(JobState::Waiting);
+        let blocks = if skips_backlog { self.scheduled_blocks(&offsets, most + 1) } else { Vec::new() };
+
         let leader = self.runtime.lock();
         let now = self.runtime.now();
         let queue = leader.queue(self.of);
-        let mut ranges =
-            queue.map(|queue| queue.unfinished(now, &offsets, RANGES_MAX + 1, query)).unwrap_or_default();
-        let reasons = queue.map(|queue| queue.reasons(&offsets, RANGES_MAX)).unwrap_or_default();
+        let mut ranges = Vec::new();
+        let mut reasons = Vec::new();
+        if let Some(queue) = queue {
+            ranges = queue.unfinished(now, &offsets, most + 1, query);
+            ranges.extend(blocks.into_iter().flat_map(|block| queue.list_unread(block)).take(most + 1));
+            ranges.sort_by_key(|range| range.offsets.start);
 
-        // Ranking the keys visits every backlog, which a later page or a request for one job must not pay for.
-        let lists_keys = from == ALL.end || from == ALL.start && query.key.is_none();
+            let listed = ranges.iter().map(|it| Offset::new(it.offsets.start)..Offset::new(it.offsets.end));
+            reasons.extend(listed.flat_map(|offsets| queue.reasons(&offsets, RANGES_MAX)).take(RANGES_MAX));
+        }
+
+        // Ranking the keys visits every backlog, which a page or a request for one job must not pay for.
+        let lists_keys =
+            from == ALL.end || from == ALL.start && query.key.is_none() && query.most_ranges.is_none();
         let keys = queue.filter(|_| lists_keys).map(|queue| queue.largest_backlogs(now)).unwrap_or_default();
         drop(leader);
 
-        let has_more = ranges.len() > RANGES_MAX;
-        ranges.truncate(RANGES_MAX);
+        let has_more = ranges.len() > most;
+        ranges.truncate(most);
 
         Ok(UnfinishedJobs {
             ranges,

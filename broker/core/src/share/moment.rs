@@ -31,7 +31,7 @@ pub(super) fn later(time_ms: i64, delay: Duration) -> i64 {
 
 impl Delay {
     /// A delay that ends no earlier than `time_ms`.
-    pub(super) fn until(time_ms: i64, failures: u16) -> Self {
+    pub(crate) fn until(time_ms: i64, failures: u16) -> Self {
         Self { failures, due_ms: time_ms.saturating_add((STEP_MS - time_ms.rem_euclid(STEP_MS)) % STEP_MS) }
     }
 

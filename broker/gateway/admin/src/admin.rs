@@ -2,7 +2,9 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
+use broker_client::retry::RetryPolicy;
 use broker_gateway::Gateway;
 use broker_queues::Queues;
 
@@ -14,6 +16,11 @@ impl Admin {
     /// The queues for a description, which leaves out what it does not get at once.
     pub(crate) fn displayed(&self) -> Queues {
         self.queues.with_client(&self.display)
+    }
+
+    /// The queues for a list of jobs, which reports a missing leader before a manager stops waiting for the response.
+    pub(crate) fn for_lists(&self) -> Queues {
+        self.queues.with_client(&self.client.with_retry(RetryPolicy::within(Duration::from_secs(2))))
     }
 }
 

@@ -13,8 +13,8 @@ use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::offsets::consumer;
 use broker_gateway::query::Query;
-use broker_queues::QueueError;
 use broker_queues::redrive::{Awaiting, FailedJobs, LetterOwner, position_group};
+use broker_queues::{Order, QueueError};
 use manager_metadata::access::{Operation, Resource};
 use manager_metadata::configs::group_table::DEAD_LETTER_TOPIC;
 use serde::Serialize;
@@ -22,16 +22,12 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::admin::Admin;
-use crate::jobs::{SEARCH_WITHIN, all_done, job_ids};
+use crate::jobs::{SEARCH_WITHIN, all_done, job_ids, paging};
 use crate::queues;
 use crate::redrive::{letter, refusal};
 
 /// How long one request waits for the leaders to index letters. The next request continues there.
 const COUNT_WITHIN: Duration = Duration::from_secs(1);
-/// After this time a list begins no further read. A manager waits 5 s for it.
-const LIST_WITHIN: Duration = Duration::from_secs(2);
-const LISTED_DEFAULT: usize = 100;
-const LISTED_MAX: usize = 1_000;
 
 /// The dead letters that await a redrive, by share group and topic.
 #[derive(Default)]
@@ -123,19 +119,24 @@ pub(crate) async fn list(
         jobs: FailedJobs,
     }
 
-    let query = Query::parse(&uri, &["consumer", "max", "partition", "offset"])?;
+    let query = Query::parse(&uri, &["consumer", "max", "order", "cursor", "partition", "offset"])?;
     let group = consumer(query.text("consumer"))?;
-    let most = query.number("max", 1..=LISTED_MAX)?.unwrap_or(LISTED_DEFAULT);
-    let from = letter(&query)?.unwrap_or_default();
+    let paging = paging(&query)?;
+    let first = letter(&query)?;
+    if first.is_some() && (paging.cursor.is_some() || paging.order != Order::Id) {
+        return Err(HttpError::invalid(
+            "partition and offset cannot be combined with a cursor or another order",
+        ));
+    }
 
     gateway.check_reader(&principal, &topic, group)?;
     gateway.topic(&topic).await?;
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
-    let mailbox = gateway.queues.mailbox(group, &topic).await.map_err(refusal)?;
+    let mailbox = gateway.for_lists().mailbox(group, &topic).await.map_err(refusal)?;
     let dead_letter_topic = mailbox.dead_letter_topic();
     gateway.check(&principal, Operation::Read, Resource::Topic(dead_letter_topic))?;
 
-    let jobs = mailbox.list(from, most, Instant::now() + LIST_WITHIN).await?;
+    let jobs = mailbox.page(first, &paging).await.map_err(queues::refusal)?;
     Ok(json(StatusCode::OK, &Listed { dead_letter_topic, jobs }))
 }
 

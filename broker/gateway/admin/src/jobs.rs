@@ -7,12 +7,11 @@ use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_core::record::named::DeduplicationId;
-use broker_core::service::share::JobState;
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::offsets::consumer;
 use broker_gateway::query::Query;
-use broker_queues::{Changed, IfRunning, JobId, JobSearch, Jobs};
+use broker_queues::{Changed, IfRunning, JobId, JobSearch, Jobs, Order, Paging};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -21,6 +20,8 @@ use crate::queues::refusal;
 
 /// The most jobs in one list.
 const JOBS_MAX: usize = 1_000;
+/// After this time a list begins no further read. A manager waits 5 s for the response.
+const LIST_WITHIN: Duration = Duration::from_secs(3);
 /// The most ids in one request.
 const IDS_MAX: usize = 100;
 /// How long a request searches the dead letters for a job, or cancels the jobs of a key.
@@ -33,17 +34,35 @@ pub(crate) async fn list(
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["consumer", "state", "max", "key", "key_base64"])?;
+    let query = Query::parse(&uri, &["consumer", "state", "key", "key_base64", "max", "order", "cursor"])?;
     let group = consumer(query.text("consumer"))?;
-    let most = query.number("max", 1..=JOBS_MAX)?.unwrap_or(100);
-    let state = query.text("state").map(str::parse::<JobState>).transpose();
-    let state = state.map_err(|why| HttpError::invalid(format!("invalid state: {why}")))?;
+    let paging = paging(&query)?;
     let key = query.key()?;
-    let wanted = JobSearch { state, key: key.as_deref(), ..JobSearch::default() };
+    let wanted = match query.text("state") {
+        None => JobSearch::default(),
+        Some("delayed") => JobSearch::delayed(),
+        Some(state) => JobSearch::in_state(
+            state.parse().map_err(|why| HttpError::invalid(format!("invalid state: {why}")))?,
+        ),
+    };
+    let wanted = JobSearch { key: key.as_deref(), ..wanted };
 
-    let jobs = gateway.group_jobs(&principal, &name, group).await?;
+    gateway.check_reader(&principal, &name, group)?;
+    gateway.topic(&name).await?;
+    let jobs = gateway.for_lists().jobs(group, &name).await?;
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
-    Ok(json(StatusCode::OK, &jobs.list(&wanted, most).await.map_err(refusal)?))
+    Ok(json(StatusCode::OK, &jobs.list(&wanted, &paging).await.map_err(refusal)?))
+}
+
+/// The page that the parameters `max`, `order` and `cursor` select.
+pub(crate) fn paging(query: &Query) -> Result<Paging<'_>, HttpError> {
+    let order = query.text("order").map(str::parse::<Order>).transpose();
+    Ok(Paging {
+        order: order.map_err(|why| HttpError::invalid(format!("invalid order: {why}")))?.unwrap_or_default(),
+        cursor: query.text("cursor"),
+        most: query.number("max", 1..=JOBS_MAX)?.unwrap_or(100),
+        deadline: Some(Instant::now() + LIST_WITHIN),
+    })
 }
 
 pub(crate) async fn show(

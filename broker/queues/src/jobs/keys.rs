@@ -130,7 +130,8 @@ impl Jobs {
         // The obstacle need not be the key's first job, which may be running.
         let mut found = None;
         for state in [JobState::Held, JobState::Scheduled, JobState::Retrying] {
-            let wanted = &JobSearch { state: Some(state), key: Some(key), offsets: 0..id.offset };
+            let wanted =
+                &JobSearch { state: Some(state), key: Some(key), offsets: 0..id.offset, is_delayed: None };
             let visit = |earlier: Job| {
                 let harmless_until_ms = match state {
                     JobState::Retrying => {

@@ -1,7 +1,6 @@
-//! Lists the unfinished jobs of a share group. The leaders know the states, and the topic has the contents.
+//! Searches the unfinished jobs of a share group. The leaders know the states, and the topic has the contents.
 
 use std::ops::{ControlFlow, Range};
-use std::time::Duration;
 
 use broker_client::Error;
 use broker_client::consumer::{Consumer, Fetched};
@@ -13,7 +12,6 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::Jobs;
-use super::keys::Backlog;
 use crate::error::QueueError;
 use crate::id::JobId;
 use crate::values::start_of;
@@ -22,10 +20,11 @@ use crate::values::start_of;
 const SHOWN_BYTES: usize = 200;
 /// How much of a batch is decompressed.
 const PLAIN_BYTES: u64 = 16 << 20;
-/// How long a list may search.
-const LIST_WITHIN: Duration = Duration::from_secs(10);
-/// How many of the first waiting jobs [`Jobs::is_waiting`] examines.
-const FIRST_WAITING: usize = 1_000;
+/// The bytes of a first fetch, and of one that continues a long search.
+const FETCH_BYTES_MIN: usize = 16 << 10;
+const FETCH_BYTES_MAX: usize = 1 << 20;
+/// A search that skips fewer offsets continues with a larger fetch.
+const NEAR_OFFSETS: i64 = 16;
 
 /// An unfinished job. The field names are those in JSON.
 #[derive(Clone, Debug, Serialize)]
@@ -64,23 +63,11 @@ pub struct Job {
     pub(super) is_unread: bool,
 }
 
-/// The first unfinished jobs, by partition and offset.
-#[derive(Debug, Default, Serialize)]
-pub struct JobList {
-    /// The jobs.
-    pub jobs: Vec<Job>,
-    /// Whether the list has ended before all jobs were examined.
-    pub more: bool,
-    /// In an ordered group, the held keys and the keys with the most blocked jobs.
-    pub keys: Vec<Backlog>,
-}
-
 impl Job {
     pub(super) fn new(partition: i32, record: &Content, range: &JobRange, known: &UnfinishedJobs) -> Self {
         let (state, due_ms) = match range.state {
             None => {
-                let due_ms = known.delay_ms.map(|delay| record.timestamp_ms.saturating_add(delay));
-                let due_ms = due_ms.filter(|due_ms| *due_ms > known.wall_ms);
+                let due_ms = known.due_ms(record.timestamp_ms);
                 (if due_ms.is_some() { JobState::Scheduled } else { JobState::Waiting }, due_ms)
             }
             Some(state) => (state, range.due_ms),
@@ -114,6 +101,8 @@ impl Job {
 pub struct JobSearch<'a> {
     /// Only jobs in this state.
     pub state: Option<JobState>,
+    /// Only the scheduled and the retrying jobs, or only the others.
+    pub is_delayed: Option<bool>,
     /// Only jobs with this key. A group without an order knows no keys, so its search reads every unfinished job.
     pub key: Option<&'a [u8]>,
     /// Only jobs at these offsets of each partition.
@@ -122,7 +111,7 @@ pub struct JobSearch<'a> {
 
 impl Default for JobSearch<'_> {
     fn default() -> Self {
-        Self { state: None, key: None, offsets: 0..i64::MAX }
+        Self { state: None, is_delayed: None, key: None, offsets: 0..i64::MAX }
     }
 }
 
@@ -132,15 +121,27 @@ impl JobSearch<'_> {
         Self { state: Some(state), ..Self::default() }
     }
 
+    /// Selects the scheduled and the retrying jobs.
+    pub fn delayed() -> Self {
+        Self { is_delayed: Some(true), ..Self::default() }
+    }
+
     pub(super) fn query(&self) -> JobQuery {
-        JobQuery { state: self.state, key: self.key.map(KeyHash::of), includes_unstable: true }
+        JobQuery {
+            state: self.state,
+            is_delayed: self.is_delayed,
+            key: self.key.map(KeyHash::of),
+            includes_unstable: true,
+            ..JobQuery::default()
+        }
     }
 
     /// Removes what cannot match from a leader's list, because an older leader ignores the query.
     pub(super) fn narrow(&self, ranges: &mut Vec<JobRange>) {
+        let query = self.query();
         ranges.retain_mut(|range| {
             range.offsets.end = range.offsets.end.min(self.offsets.end);
-            self.state.is_none_or(|wanted| range.may_be(wanted)) && !range.offsets.is_empty()
+            query.may_match(range) && !range.offsets.is_empty()
         });
     }
 }
@@ -159,12 +160,9 @@ impl<Visit> Scan<'_, Visit> {
 }
 
 /// How far a [`Scan`] has come.
-#[derive(Default)]
 pub(super) struct Scanned {
     /// False if the deadline or the visitor has ended the scan.
     pub(super) is_complete: bool,
-    /// Whether a leader has listed keys.
-    has_keys: bool,
 }
 
 pub(super) fn is_behind_transaction(known: &UnfinishedJobs, offset: i64) -> bool {
@@ -182,65 +180,30 @@ pub(super) fn continuation(known: &UnfinishedJobs) -> Option<i64> {
 }
 
 impl Jobs {
-    /// Lists up to `most` unfinished jobs of a share group. It locks nothing.
-    ///
-    /// # Errors
-    /// If the group does not read the topic, or a partition has no leader.
-    pub async fn list(&self, wanted: &JobSearch<'_>, most: usize) -> Result<JobList, QueueError> {
-        self.check_group().await?;
-
-        let mut jobs = Vec::new();
-        let visit = |job| {
-            if jobs.len() >= most {
-                return ControlFlow::Break(());
-            }
-            jobs.push(job);
-            ControlFlow::Continue(())
-        };
-        let deadline = Some(Instant::now() + LIST_WITHIN);
-        let scanned = self.scan(Scan { wanted, deadline, visit }).await?;
-
-        let more = !scanned.is_complete;
-
-        // A leader ranks no keys for a list of one key's jobs.
-        let may_have_keys = scanned.has_keys || more || wanted.key.is_some();
-        let keys = if may_have_keys { self.backlogs().await? } else { Vec::new() };
-        Ok(JobList { jobs, more, keys })
-    }
-
     pub(super) async fn scan(
         &self,
         mut scan: Scan<'_, impl FnMut(Job) -> ControlFlow<()>>,
     ) -> Result<Scanned, QueueError> {
         let wanted = scan.wanted;
-        let mut scanned = Scanned::default();
 
         for partition in self.topic.partitions() {
             let mut from = Some(wanted.offsets.start);
             while let Some(offset) = from.filter(|offset| *offset < wanted.offsets.end) {
                 if scan.is_late() {
-                    return Ok(scanned);
+                    return Ok(Scanned { is_complete: false });
                 }
 
                 let start = JobId { partition, offset };
                 let mut known = self.unfinished(start, &wanted.query()).await?;
-                scanned.has_keys |= !known.keys.is_empty();
                 from = continuation(&known);
 
                 wanted.narrow(&mut known.ranges);
                 if self.read_jobs(partition, &known, &mut scan).await?.is_break() {
-                    return Ok(scanned);
+                    return Ok(Scanned { is_complete: false });
                 }
             }
         }
-        Ok(Scanned { is_complete: true, ..scanned })
-    }
-
-    /// Whether the leader lists a job among the first that wait for a worker.
-    pub async fn is_waiting(&self, id: JobId) -> bool {
-        let wanted = JobSearch { offsets: 0..id.offset + 1, ..JobSearch::in_state(JobState::Waiting) };
-        let listed = self.only(id.partition).list(&wanted, FIRST_WAITING).await;
-        listed.is_ok_and(|list| list.jobs.iter().any(|job| job.id == id))
+        Ok(Scanned { is_complete: true })
     }
 
     /// Fails unless the share group reads the topic.
@@ -266,38 +229,60 @@ impl Jobs {
         known.ok_or_else(|| QueueError::Unknown(why.to_owned()))
     }
 
-    /// Reads the records of these ranges, until the scan ends.
+    /// Reads the records of these ranges. If the scan ends earlier, returns the offset at which it would continue.
     pub(super) async fn read_jobs(
         &self,
         partition: i32,
         known: &UnfinishedJobs,
         scan: &mut Scan<'_, impl FnMut(Job) -> ControlFlow<()>>,
-    ) -> Result<ControlFlow<()>, Error> {
-        let JobSearch { state, key, .. } = *scan.wanted;
-        let range_at =
-            |offset| known.ranges.get(known.ranges.partition_point(|range| range.offsets.end <= offset));
+    ) -> Result<ControlFlow<i64>, Error> {
+        let query = scan.wanted.query();
+        let key = scan.wanted.key;
+        let ranges_from =
+            |offset: i64| &known.ranges[known.ranges.partition_point(|range| range.offsets.end <= offset)..];
         let mut next = 0;
+        let mut bytes: usize = 0;
 
-        while let Some(range) = range_at(next) {
-            if scan.is_late() {
-                return Ok(ControlFlow::Break(()));
+        while let Some(range) = ranges_from(next).first() {
+            if bytes > 0 && scan.is_late() {
+                return Ok(ControlFlow::Break(next));
             }
 
-            let first = next.max(range.offsets.start);
-            let mut consumer = Consumer::new(self.topic.clone(), [(partition, first)].into())
-                .with_isolation(isolation_at(known, first));
+            // The fetches grow while the wanted records lie close together.
+            let is_near = range.offsets.start - next < NEAR_OFFSETS;
+            bytes =
+                if is_near { (4 * bytes).clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX) } else { FETCH_BYTES_MIN };
+            next = next.max(range.offsets.start);
+
+            let mut consumer = Consumer::new(self.topic.clone(), [(partition, next)].into())
+                .with_isolation(isolation_at(known, next));
+            consumer.partition_bytes = bytes;
             for fetched in consumer.poll().await? {
                 let Fetched::Batch(batch) = fetched else { continue };
+                let rest = ranges_from(std::mem::replace(&mut next, batch.end()));
+                let ranges = &rest[..rest.partition_point(|range| range.offsets.start < next)];
+
+                let may_match_unread =
+                    query.admits(JobState::Waiting) || known.due_ms(batch.max_timestamp_ms()).is_some();
+                let Some(last) = ranges.iter().rfind(|range| range.state.is_some() || may_match_unread)
+                else {
+                    continue;
+                };
+
                 for record in batch.records_within(PLAIN_BYTES)? {
                     let record = record?;
                     let offset = record.offset.as_i64();
+                    if offset >= last.offsets.end {
+                        break;
+                    }
+
                     let has_key = key.is_none_or(|key| record.key.as_deref() == Some(key));
-                    let range = range_at(offset).filter(|range| range.offsets.contains(&offset));
-                    let Some(range) = range.filter(|_| offset >= first && has_key) else { continue };
+                    let range = ranges_from(offset).first().filter(|range| range.offsets.contains(&offset));
+                    let Some(range) = range.filter(|_| has_key) else { continue };
 
                     let job = Job::new(partition, &record, range, known);
-                    if state.is_none_or(|state| state == job.state) && (scan.visit)(job).is_break() {
-                        return Ok(ControlFlow::Break(()));
+                    if query.admits(job.state) && (scan.visit)(job).is_break() {
+                        return Ok(ControlFlow::Break(offset + 1));
                     }
                 }
             }

@@ -1,6 +1,6 @@
 //! The jobs of a share group in one topic.
 //!
-//! - `list`: the unfinished jobs. `change` cancels and retries them.
+//! - `list`: searches the unfinished jobs. `pages` sorts them into pages, and `change` cancels and retries them.
 //! - `sets`: the requests that change many jobs at once.
 //! - `show`: looks up one job. `deduplication` finds the job that has a deduplication id.
 //! - `keys`: the jobs that block a key. `held`: the failed jobs that hold a key. `discard`: drops failed jobs.
@@ -11,6 +11,7 @@ pub(crate) mod discard;
 mod held;
 pub(crate) mod keys;
 pub(crate) mod list;
+pub(crate) mod pages;
 mod sets;
 pub(crate) mod show;
 

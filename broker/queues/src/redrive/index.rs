@@ -8,10 +8,12 @@ use broker_core::record::Isolation;
 use broker_core::share::{Envelope, FoundLetters, LETTER_RANGES_MAX, LetterQuery, WantedLetters};
 
 use super::LetterOwner;
-use super::list::READ_OFFSETS;
 use super::mailbox::Mailbox;
 use super::read::read;
 use crate::queues::Queues;
+
+/// The most offsets of one read.
+const READ_OFFSETS: usize = 1_000;
 
 /// A search for the letters of one owner, in one partition of their topic.
 pub(super) struct LetterSearch<'a> {

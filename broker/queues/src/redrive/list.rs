@@ -1,29 +1,33 @@
 //! Lists the failed jobs whose dead letters await a redrive.
 
+use std::ops::Range;
+
+use async_trait::async_trait;
 use broker_client::Error;
 use broker_core::record::Content;
 use broker_core::share::WantedLetters;
 use bytes::Bytes;
 use serde::Serialize;
-use tokio::time::Instant;
 
 use super::LetterId;
 use super::letter::{JobSource, Letter};
 use super::mailbox::Mailbox;
+use crate::error::QueueError;
 use crate::id::JobId;
+use crate::paging::{Cursor, Order, Paging, Source, last_of, merge};
 use crate::values::start_of;
 
-/// The most offsets of one read.
-pub(super) const READ_OFFSETS: usize = 1_000;
 /// How many bytes of a key, a value or a reason are listed.
 const TEXT_BYTES: usize = 512;
 
-/// A part of the failed jobs. The field names are those in JSON.
+/// A page of the failed jobs. The field names are those in JSON.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct FailedJobs {
-    /// By the partitions and the offsets of their letters.
+    /// [`Order::Id`] sorts them by the partitions and the offsets of their letters.
     pub dead_letters: Vec<FailedJob>,
-    /// Where the list continues. `None` at its end.
+    /// Selects the next page, if the list continues.
+    pub next_cursor: Option<String>,
+    /// The same as a place, only for [`Order::Id`].
     pub next: Option<LetterId>,
 }
 
@@ -70,11 +74,6 @@ pub enum RedriveStatus {
 }
 
 impl FailedJob {
-    /// Whether the job has this key, as far as [`FailedJob::key`] shows it.
-    pub fn has_key(&self, key: &[u8]) -> bool {
-        self.key.as_ref().is_some_and(|shown| *shown == start_of(key, TEXT_BYTES))
-    }
-
     fn new(partition: i32, letter: &Letter, source: JobSource<'_>) -> Self {
         let (status, job) = match source {
             JobSource::Original(record) => (RedriveStatus::Ready, record),
@@ -104,44 +103,43 @@ impl FailedJob {
 }
 
 impl Mailbox {
-    /// Up to `most` failed jobs, beginning with the letter at `from`. After `deadline` it begins no further read, so the list can be
-    /// short although it continues.
+    /// Lists the failed jobs. With `first`, the page begins at that letter instead of at the cursor.
+    ///
+    /// # Errors
+    /// If the cursor is invalid, or a topic cannot be read.
+    pub async fn page(&self, first: Option<LetterId>, paging: &Paging<'_>) -> Result<FailedJobs, QueueError> {
+        let list = format!("{} {}", self.letters.id(), self.position_group);
+        let from = first.map_or_else(|| paging.start(&list), |first| Ok(cursor_at(first)))?;
+        let (dead_letters, next) = self.merged(None, &from, paging).await?;
+
+        let place =
+            next.as_ref().filter(|_| paging.order == Order::Id).and_then(|it| it.offsets.first_key_value());
+        Ok(FailedJobs {
+            dead_letters,
+            next: place.map(|(&partition, &offset)| LetterId { partition, offset }),
+            next_cursor: next.map(|next| paging.encode(&list, &next)),
+        })
+    }
+
+    /// Up to `most` failed jobs from the letter `first` on, and whether further jobs follow.
     ///
     /// # Errors
     /// If a topic cannot be read.
-    pub async fn list(&self, from: LetterId, most: usize, deadline: Instant) -> Result<FailedJobs, Error> {
-        let mut dead_letters = Vec::new();
-        let mut has_read = false;
+    pub async fn list(&self, first: LetterId, most: usize) -> Result<(Vec<FailedJob>, bool), Error> {
+        let (jobs, next) = self.merged(None, &cursor_at(first), &Paging::first(most)).await?;
+        Ok((jobs, next.is_some()))
+    }
 
-        for (&partition, slot) in self.slots.range(from.partition..) {
-            let mut offset = if partition == from.partition { from.offset } else { 0 };
-            loop {
-                let pending = slot.cursor.pending(&(offset..slot.bounds.end));
-                let Some(own) = self.search(partition, pending, WantedLetters::Offsets).next().await? else {
-                    break;
-                };
-                let wanted: Vec<_> = own.offsets.into_iter().flatten().take(READ_OFFSETS).collect();
-                let Some(&first) = wanted.first() else {
-                    offset = own.end;
-                    continue;
-                };
-                if dead_letters.len() >= most || has_read && Instant::now() >= deadline {
-                    return Ok(FailedJobs {
-                        dead_letters,
-                        next: Some(LetterId { partition, offset: first }),
-                    });
-                }
-
-                let mut found = self.read_letters(partition, wanted).await?;
-                let room = most - dead_letters.len();
-                offset = found.letters.get(room).map_or(found.end, |next| next.content.offset.as_i64());
-                found.letters.truncate(room);
-
-                dead_letters.extend(self.describe(partition, found.letters).await?);
-                has_read = true;
-            }
-        }
-        Ok(FailedJobs { dead_letters, next: None })
+    /// A page of the failed jobs, or of those with a key, and where the list continues.
+    pub(crate) async fn merged(
+        &self,
+        key: Option<&[u8]>,
+        from: &Cursor,
+        paging: &Paging<'_>,
+    ) -> Result<(Vec<FailedJob>, Option<Cursor>), Error> {
+        let source = Pending { mailbox: self, key: key.map(|key| start_of(key, TEXT_BYTES)) };
+        let partitions = self.slots.keys().copied().collect();
+        merge(&source, partitions, from, paging).await
     }
 
     /// Reads the originals only of those letters that have no copy.
@@ -158,5 +156,54 @@ impl Mailbox {
 
         jobs.sort_by_key(|job| job.letter.offset);
         Ok(jobs)
+    }
+}
+
+fn cursor_at(LetterId { partition, offset }: LetterId) -> Cursor {
+    Cursor { offsets: [(partition, offset)].into(), ..Cursor::default() }
+}
+
+/// The letters of a mailbox that await a redrive.
+struct Pending<'a> {
+    mailbox: &'a Mailbox,
+    /// Only the jobs with this [`FailedJob::key`].
+    key: Option<String>,
+}
+
+impl Pending<'_> {
+    fn among(&self, partition: i32, offsets: &Range<i64>) -> Vec<Range<i64>> {
+        let slot = &self.mailbox.slots[&partition];
+        slot.cursor.pending(&(offsets.start..offsets.end.min(slot.bounds.end)))
+    }
+}
+
+#[async_trait]
+impl Source<FailedJob, Error> for Pending<'_> {
+    fn place(&self, job: &FailedJob) -> (i64, i64) {
+        (job.letter.offset, job.timestamp_ms)
+    }
+
+    async fn read(
+        &self,
+        partition: i32,
+        offsets: Range<i64>,
+        most: usize,
+    ) -> Result<(Vec<FailedJob>, i64), Error> {
+        let mailbox = self.mailbox;
+        let mut search = mailbox.search(partition, self.among(partition, &offsets), WantedLetters::Offsets);
+        let Some(own) = search.next().await? else { return Ok((Vec::new(), offsets.end)) };
+        let wanted: Vec<_> = own.offsets.into_iter().flatten().take(most).collect();
+        if wanted.is_empty() {
+            return Ok((Vec::new(), own.end));
+        }
+
+        let found = mailbox.read_letters(partition, wanted).await?;
+        let mut jobs = mailbox.describe(partition, found.letters).await?;
+        jobs.retain(|job| self.key.is_none() || job.key == self.key);
+        Ok((jobs, found.end))
+    }
+
+    async fn last(&self, partition: i32, end: i64, most: usize) -> Result<Range<i64>, Error> {
+        Ok(last_of(&self.among(partition, &(0..end)), most).unwrap_or(0..0))
     }
 }

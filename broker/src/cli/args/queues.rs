@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker_core::record::named::DeduplicationId;
 use broker_core::service::share::JobState;
-use broker_queues::{Attempts, JobId, MaxRunning, OnFailure};
+use broker_queues::{Attempts, JobId, MaxRunning, OnFailure, Order};
 use clap::{Args, Subcommand, value_parser};
 use flotilla_ops::input::units::{self, UnitError};
 use manager_metadata::configs::DeliveryRate;
@@ -60,6 +60,12 @@ pub enum JobQueueCommand {
         /// List at most this many jobs.
         #[arg(long, short = 'n', value_name = "N", default_value_t = 100, value_parser = value_parser!(u32).range(1..=100_000))]
         max: u32,
+        /// Sort the jobs by id, due (the oldest due job first, then the delayed jobs by their due times) or newest.
+        #[arg(long, default_value = "id")]
+        order: Order,
+        /// List the next page. The previous page has printed this cursor, and had the same --state, --key and --order.
+        #[arg(long)]
+        cursor: Option<String>,
         /// The broker to connect to.
         #[command(flatten)]
         at: Bootstrap,

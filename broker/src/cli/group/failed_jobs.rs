@@ -1,7 +1,6 @@
 //! `group redrive --dry-run`: lists the failed jobs that await a redrive.
 
 use std::io::Write;
-use std::time::Duration;
 
 use broker_core::service::share::{without_colours, without_middle};
 use broker_queues::redrive::{FailedJob, LetterId, RedriveError, RedriveStatus};
@@ -10,60 +9,40 @@ use flotilla_ops::input::time;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
 use crate::cli::connect::Wait;
 use crate::cli::failure::Failure;
 
 /// How many jobs of a topic are listed without `--max`.
 const LISTED_DEFAULT: u64 = 100;
-const PAGE: u64 = 1_000;
-const PAGE_WITHIN: Duration = Duration::from_secs(10);
 /// How much of a value and of a reason the table shows.
 const CELL_CHARS: usize = 60;
 const REASON_BYTES: usize = 120;
 
 /// The first failed jobs of one topic.
-pub(crate) struct Listed {
+pub(super) struct Listed {
     topic: String,
     dead_letter_topic: String,
-    pub(crate) jobs: Vec<FailedJob>,
-    pub(crate) has_more: bool,
+    jobs: Vec<FailedJob>,
+    has_more: bool,
 }
 
-/// Reads up to `most` jobs, or only that of `letter`. With a `key`, it leaves out the jobs of other keys.
-pub(crate) fn find(
+/// Reads up to `most` jobs, or only that of `letter`.
+pub(super) fn find(
     queues: &Queues,
     group: &str,
     topic: &str,
     letter: Option<LetterId>,
-    key: Option<&[u8]>,
     most: Option<u64>,
 ) -> Result<Listed, RedriveError> {
     let mailbox = queues.mailbox(group, topic).wait()?;
     let most = if letter.is_some() { 1 } else { most.unwrap_or(LISTED_DEFAULT) };
 
-    // One more than wanted shows whether there are more, because `next` may lead only to letters of other queues.
-    let mut jobs = Vec::new();
-    let mut next = Some(letter.unwrap_or_default());
-    while let Some(from) = next.filter(|_| jobs.len() as u64 <= most) {
-        let room = if key.is_some() { PAGE } else { (most - jobs.len() as u64).saturating_add(1).min(PAGE) };
-        let page = mailbox.list(from, room as usize, Instant::now() + PAGE_WITHIN).wait()?;
-        jobs.extend(page.dead_letters.into_iter().filter(|job| key.is_none_or(|key| job.has_key(key))));
-        next = page.next;
-    }
+    let (mut jobs, has_more) = mailbox.list(letter.unwrap_or_default(), most as usize).wait()?;
     jobs.retain(|job| letter.is_none_or(|letter| job.letter == letter));
 
-    let has_more = jobs.len() as u64 > most;
-    if has_more {
-        jobs.truncate(most as usize);
-    }
-    Ok(Listed {
-        topic: topic.to_owned(),
-        dead_letter_topic: mailbox.dead_letter_topic().to_owned(),
-        jobs,
-        has_more,
-    })
+    let dead_letter_topic = mailbox.dead_letter_topic().to_owned();
+    Ok(Listed { topic: topic.to_owned(), dead_letter_topic, jobs, has_more: has_more && letter.is_none() })
 }
 
 /// Reads the failed jobs with these ids.
@@ -77,7 +56,7 @@ pub(super) fn find_by_id(
 
     let mut jobs = Vec::new();
     for &letter in mailbox.find_failed(ids, None).wait()?.letters() {
-        jobs.extend(mailbox.list(letter, 1, Instant::now() + PAGE_WITHIN).wait()?.dead_letters);
+        jobs.extend(mailbox.list(letter, 1).wait()?.0);
     }
 
     let dead_letter_topic = mailbox.dead_letter_topic().to_owned();

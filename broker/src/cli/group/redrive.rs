@@ -93,7 +93,7 @@ fn list(
     let mut listed = Vec::new();
     for topic in topics {
         let found = match &args.options.jobs[..] {
-            [] => failed_jobs::find(queues, &args.name, topic, args.options.letter(), None, args.options.max),
+            [] => failed_jobs::find(queues, &args.name, topic, args.options.letter(), args.options.max),
             ids => failed_jobs::find_by_id(queues, &args.name, topic, ids),
         };
         listed.push(found.map_err(|error| failure(request(args, topic), error))?);

@@ -3,7 +3,7 @@
 use std::io::{BufWriter, Write};
 
 use broker_core::service::share::JobState;
-use broker_queues::{Changed, IfRunning, JobId, JobSearch, NotReady, QueueError, WaitCause};
+use broker_queues::{Changed, IfRunning, JobId, JobSearch, NotReady, Paging, QueueError, WaitCause};
 use flotilla_ops::note;
 use flotilla_ops::table::count;
 use serde_json::json;
@@ -82,7 +82,8 @@ pub(super) fn retry(
     }
 
     let scheduled = JobSearch::in_state(JobState::Scheduled);
-    let has_scheduled = || queue.list(&scheduled, 1).wait().is_ok_and(|it| !it.jobs.is_empty());
+    let has_scheduled =
+        || queue.list(&scheduled, &Paging::first(1)).wait().is_ok_and(|it| !it.jobs.is_empty());
     match includes_scheduled {
         _ if !jobs.is_empty() || !has_scheduled() => {}
         true => note!(

@@ -5,7 +5,7 @@ use std::io::Write;
 
 use broker_core::service::share::JobState;
 use broker_queues::redrive::{Awaiting, FailedJob, LetterId, RedriveError};
-use broker_queues::{Changed, Job, JobId, JobList, JobSearch, Jobs, QueueError, Queues};
+use broker_queues::{Changed, Job, JobId, Jobs, Paging, QueueError, Queues};
 use flotilla_ops::input::time;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
@@ -13,11 +13,12 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::change::check_none;
+use super::jobs::{note_next_page, note_none};
 use super::{confirm, find_jobs};
 use crate::cli::args::Bootstrap;
 use crate::cli::connect::{Wait, client};
 use crate::cli::failure::Failure;
-use crate::cli::group::failed_jobs::{cell, find, reason_cell};
+use crate::cli::group::failed_jobs::{cell, reason_cell};
 
 /// A failed job in the list. The field names are those in JSON.
 #[derive(Serialize)]
@@ -75,11 +76,10 @@ impl Row {
     }
 }
 
-/// Lists the held jobs first, because they stop other jobs.
 pub(super) fn list(
     queue: &Jobs,
     key: Option<&[u8]>,
-    most: usize,
+    paging: &Paging<'_>,
     at: &Bootstrap,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
@@ -87,31 +87,15 @@ pub(super) fn list(
     let progress = queue.queues().counts(name).wait().ok().flatten();
 
     // Dead letters can be listed even while a leader does not respond.
-    let wanted = JobSearch { key, ..JobSearch::in_state(JobState::Held) };
-    let held = match progress {
-        Some(progress) if progress.held > 0 => queue
-            .list(&wanted, most)
-            .wait()
-            .map_err(|error| super::failure("list the jobs of", name, error))?,
-        Some(_) => JobList::default(),
-        None => {
-            note!(
-                "Warning: the list omits any held jobs, because a leader of queue {name} does not respond."
-            );
-            JobList::default()
-        }
-    };
-    let mut more = held.more;
-    let mut rows: Vec<_> = held.jobs.into_iter().map(Row::of_held).collect();
-
-    match find(queue.queues(), name, name, None, key, Some((most - rows.len()) as u64)) {
-        Ok(letters) => {
-            more |= letters.has_more;
-            rows.extend(letters.jobs.into_iter().map(Row::of_letter));
-        }
-        Err(RedriveError::NoDeadLetters { .. }) if !rows.is_empty() || queue.never_fail().wait() => {}
-        Err(error) => return Err(failure("list", name, error.into())),
+    let with_held = progress.is_some_and(|progress| progress.held > 0);
+    let page =
+        queue.list_failed(key, with_held, paging).wait().map_err(|error| failure("list", name, error))?;
+    if progress.is_none() {
+        note!("Warning: the list omits any held jobs, because a leader of queue {name} does not respond.");
     }
+
+    let held = page.held.into_iter().map(Row::of_held);
+    let rows: Vec<_> = held.chain(page.letters.into_iter().map(Row::of_letter)).collect();
 
     if let Some(failing) = progress.map(|it| it.archiving).filter(|failing| *failing > 0) {
         note!(
@@ -121,11 +105,13 @@ pub(super) fn list(
     }
 
     if at.json {
-        return Ok(writeln!(out, "{}", json!({"jobs": rows, "more": more}))?);
+        let shown = json!({"jobs": rows, "more": page.next_cursor.is_some(), "next_cursor": page.next_cursor,
+                           "complete": progress.is_some()});
+        return Ok(writeln!(out, "{shown}")?);
     }
     if rows.is_empty() {
-        let with_key = if key.is_some() { " with this key" } else { "" };
-        note!("Queue {name} has no failed jobs{with_key} to redrive or discard.");
+        let jobs = if progress.is_some() { "failed jobs" } else { "dead letters" };
+        note_none(name, &format!("{jobs} to redrive or discard"), key, paging);
         return Ok(());
     }
 
@@ -133,9 +119,7 @@ pub(super) fn list(
     if rows.iter().any(Row::is_shortened) {
         note!("Hint: `flotilla queue show {name} ID` prints a whole job with its whole reason");
     }
-    if more {
-        note!("The list is incomplete: it ends after {} (--max).", count(most, "job"));
-    }
+    note_next_page(page.next_cursor.as_deref());
     Ok(())
 }
 

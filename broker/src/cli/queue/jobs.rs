@@ -1,9 +1,10 @@
 //! `queue jobs` and `queue show`.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use broker_core::service::share::JobState;
-use broker_queues::{JobDetails, JobId, JobList, JobSearch};
+use broker_queues::{JobDetails, JobId, JobSearch, Paging};
 use flotilla_ops::input::time;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, is_hidden};
@@ -21,30 +22,20 @@ pub(super) fn list(
     name: &str,
     filter: Option<JobFilter>,
     key: Option<&[u8]>,
-    most: usize,
+    paging: &Paging<'_>,
     at: &Bootstrap,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     let queue = find_jobs(name, at)?;
-    let (adjective, states) = match filter {
-        None => ("unfinished", vec![None]),
-        Some(JobFilter::State(state)) => (state.as_str(), vec![Some(state)]),
-        Some(JobFilter::Delayed) => ("delayed", vec![Some(JobState::Scheduled), Some(JobState::Retrying)]),
-        Some(JobFilter::Failed) => return super::failed::list(&queue, key, most, at, out),
+    let (adjective, wanted) = match filter {
+        None => ("unfinished", JobSearch::default()),
+        Some(JobFilter::State(state)) => (state.as_str(), JobSearch::in_state(state)),
+        Some(JobFilter::Delayed) => ("delayed", JobSearch::delayed()),
+        Some(JobFilter::Failed) => return super::failed::list(&queue, key, paging, at, out),
     };
 
-    let mut list = JobList::default();
-    for state in states {
-        let wanted = JobSearch { state, key, ..JobSearch::default() };
-        let part =
-            queue.list(&wanted, most).wait().map_err(|error| failure("list the jobs of", name, error))?;
-        list.jobs.extend(part.jobs);
-        list.keys = part.keys;
-        list.more |= part.more || list.jobs.len() > most;
-    }
-    list.jobs.sort_by_key(|job| job.id);
-    list.jobs.truncate(most);
-
+    let list = queue.list(&JobSearch { key, ..wanted }, paging).wait();
+    let list = list.map_err(|error| failure("list the jobs of", name, error))?;
     if at.json {
         return Ok(writeln!(out, "{}", json!(list))?);
     }
@@ -70,19 +61,32 @@ pub(super) fn list(
         let table =
             table.keeping_column("LOCK ENDS", list.jobs.iter().any(|job| job.locked_until_ms.is_some()));
         write!(out, "{}", table.keeping_column("KEY", is_ordered).keeping_last_column(has_reasons))?;
-    } else if !list.more {
-        note!("Queue {name} has no {adjective} jobs{}.", if key.is_some() { " with this key" } else { "" });
+    } else {
+        note_none(name, &format!("{adjective} jobs"), key, paging);
     }
 
-    for jobs in list.jobs.chunk_by(|one, next| one.partition == next.partition) {
-        if let Some(first) = jobs.iter().find(|job| job.behind_transaction) {
-            note!("Note: the jobs from {} on are behind an open transaction. {TRANSACTION_HINT}.", first.id);
-        }
+    let mut first_behind = BTreeMap::new();
+    for job in list.jobs.iter().filter(|job| job.behind_transaction) {
+        let first = first_behind.entry(job.partition).or_insert(job.id);
+        *first = job.id.min(*first);
     }
-    if list.more {
-        note!("The list is incomplete: it ends after {most} jobs (--max), or after 10 seconds of searching.");
+    for first in first_behind.values() {
+        note!("Note: the jobs from {first} on are behind an open transaction. {TRANSACTION_HINT}.");
     }
+    note_next_page(list.next_cursor.as_deref());
     Ok(())
+}
+
+/// Explains an empty page.
+pub(super) fn note_none(name: &str, jobs: &str, key: Option<&[u8]>, paging: &Paging<'_>) {
+    let further = if paging.cursor.is_some() { "further " } else { "" };
+    note!("Queue {name} has no {further}{jobs}{}.", if key.is_some() { " with this key" } else { "" });
+}
+
+pub(super) fn note_next_page(cursor: Option<&str>) {
+    if let Some(cursor) = cursor {
+        note!("The list is incomplete. For its next page, repeat the command with --cursor {cursor}");
+    }
 }
 
 /// With `--json`, each job is one line. `known` is the state that the job's deduplication id has revealed.

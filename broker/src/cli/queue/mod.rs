@@ -21,7 +21,7 @@ use std::os::unix::ffi::OsStrExt;
 use broker_core::record::named::DeduplicationId;
 use broker_core::service::group::GroupType;
 use broker_core::service::share::REDRIVE_INFIX;
-use broker_queues::{IdentifiedJob, IfRunning, Jobs, QueueError, Queues};
+use broker_queues::{IdentifiedJob, IfRunning, Jobs, Paging, QueueError, Queues};
 use flotilla_ops::confirm::confirmed;
 use flotilla_ops::note;
 use kafka_protocol::ResponseError;
@@ -47,8 +47,9 @@ pub(super) fn run(command: JobQueueCommand) -> Result<(), Failure> {
         }
         JobQueueCommand::List { at } => describe::list(&at, out),
         JobQueueCommand::Describe { name, at } => describe::describe(&name, &at, out),
-        JobQueueCommand::Jobs { name, state, key, max, at } => {
-            jobs::list(&name, state, key.as_deref().map(OsStrExt::as_bytes), max as usize, &at, out)
+        JobQueueCommand::Jobs { name, state, key, max, order, cursor, at } => {
+            let paging = Paging { order, cursor: cursor.as_deref(), ..Paging::first(max as usize) };
+            jobs::list(&name, state, key.as_deref().map(OsStrExt::as_bytes), &paging, &at, out)
         }
         JobQueueCommand::Show { name, jobs, id, raw, at } => {
             let Some(id) = id else { return jobs::show(&name, &jobs, None, raw, &at, out) };

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::delivery::LockEnd;
 use crate::job_state::JobState;
 use crate::record::Offset;
-use crate::share::KeyHash;
+use crate::share::{Delay, KeyHash};
 
 /// Narrows a list of unfinished records, so that a client need not page through a million scheduled jobs. Clients send
 /// it as JSON. An older leader ignores it, and unread records are listed whenever they may match, so a client must
@@ -21,6 +21,59 @@ pub struct JobQuery {
     pub key: Option<KeyHash>,
     /// Whether to list the records behind an open transaction too.
     pub includes_unstable: bool,
+    /// Only the scheduled and the retrying records, or only the others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub is_delayed: Option<bool>,
+    /// Of the records whose due times the leader knows, only these.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub earliest: Option<Earliest>,
+    /// Ends the list after this many ranges.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub most_ranges: Option<usize>,
+}
+
+/// The first delayed records from some place on, in the order of their due times and then of their offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Earliest {
+    /// The due time of the place.
+    pub due_ms: i64,
+    /// The offset of the place.
+    pub offset: i64,
+    /// How many records, up to [`Earliest::RECORDS_MAX`].
+    pub records: usize,
+}
+
+impl Earliest {
+    /// So many records leave half of a leader's list for the unread ranges.
+    pub const RECORDS_MAX: usize = 500;
+}
+
+impl JobQuery {
+    /// Whether a record in this state may match.
+    pub fn admits(&self, state: JobState) -> bool {
+        self.state.is_none_or(|wanted| wanted == state)
+            && self.is_delayed.is_none_or(|wanted| wanted == is_delayed(state))
+    }
+
+    /// Whether a record that waits for a time may match.
+    pub fn admits_delayed(&self) -> bool {
+        self.admits(JobState::Scheduled) || self.admits(JobState::Retrying)
+    }
+
+    /// Whether any other record may match.
+    pub fn admits_due(&self) -> bool {
+        self.is_delayed != Some(true) && !self.state.is_some_and(is_delayed)
+    }
+
+    /// Whether some of these records may match.
+    pub fn may_match(&self, range: &JobRange) -> bool {
+        let if_unread = || self.admits(JobState::Waiting) || self.admits(JobState::Scheduled);
+        range.state.map_or_else(if_unread, |state| self.admits(state))
+    }
+}
+
+fn is_delayed(state: JobState) -> bool {
+    matches!(state, JobState::Scheduled | JobState::Retrying)
 }
 
 /// The first unfinished records from some offset on. Brokers send it as JSON.
@@ -38,12 +91,20 @@ pub struct UnfinishedJobs {
     /// Whether the group skips aborted records.
     pub reads_committed: bool,
     /// In an ordered group, the held keys and then the keys with the most blocked records in the whole partition. Only
-    /// a list from the offset 0 or `i64::MAX` has them.
+    /// a list from the offset `i64::MAX` has them, or a list from 0 without [`JobQuery::most_ranges`].
     pub keys: Vec<KeyBacklog>,
     /// Sorted ranges with the last reason that a worker has given this leader for a failure.
     pub reasons: Vec<(Range<i64>, String)>,
     /// The offset from which records wait for an open transaction to end, if the group reads only committed records.
     pub transaction_start: Option<i64>,
+}
+
+impl UnfinishedJobs {
+    /// The due time that the group gives an unread record with this timestamp. `None` if the record is due.
+    pub fn due_ms(&self, timestamp_ms: i64) -> Option<i64> {
+        let due_ms = timestamp_ms.saturating_add(self.delay_ms?);
+        (timestamp_ms >= 0 && due_ms > self.wall_ms).then(|| Delay::until(due_ms, 0).due_ms)
+    }
 }
 
 /// The most offsets in a [`JobChange`]. Their changes fit into one entry.
@@ -118,13 +179,6 @@ pub struct JobRange {
     /// The offset of the first unfinished record with the same key, if that is an earlier record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked_by: Option<i64>,
-}
-
-impl JobRange {
-    /// Whether some of the records may be in this state.
-    pub fn may_be(&self, wanted: JobState) -> bool {
-        self.state.map_or(matches!(wanted, JobState::Waiting | JobState::Scheduled), |state| state == wanted)
-    }
 }
 
 /// In JSON, the state of unread records is a word too.

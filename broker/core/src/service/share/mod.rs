@@ -18,7 +18,8 @@ pub use groups::{
     ShareMemberDescription, ShareMembership,
 };
 pub use jobs::{
-    CHANGED_JOBS_MAX, JobChange, JobQuery, JobRange, KeyBacklog, LISTED_KEYS, Unchanged, UnfinishedJobs,
+    CHANGED_JOBS_MAX, Earliest, JobChange, JobQuery, JobRange, KeyBacklog, LISTED_KEYS, Unchanged,
+    UnfinishedJobs,
 };
 pub use owner::{LockOwner, SessionEnd};
 pub use progress::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY, PROMOTION_REMEDY, ReadingLimit, ShareProgress};

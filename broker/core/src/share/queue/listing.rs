@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use super::Queue;
 use crate::record::Offset;
-use crate::service::share::{JobQuery, JobRange, JobState, KeyBacklog, LISTED_KEYS};
-use crate::share::delays::Among;
+use crate::service::share::{Earliest, JobQuery, JobRange, JobState, KeyBacklog, LISTED_KEYS};
+use crate::share::delays::{Among, Wait};
 use crate::share::ledger::{ALL, overlap};
 use crate::share::moment::{Moment, later};
 
@@ -22,7 +22,8 @@ pub(in crate::share) struct Oldest {
 }
 
 impl Queue {
-    /// The first `most` ranges of unfinished records among these offsets that may match a query.
+    /// The first `most` ranges of unfinished records among these offsets that may match a query. If no waiting
+    /// record matches, the [unread records](Self::list_unread) are left out.
     pub(in crate::share) fn unfinished(
         &self,
         now: Moment,
@@ -37,7 +38,12 @@ impl Queue {
 
         let searched =
             searched.map(|offsets| overlap(&offsets, wanted)).filter(|offsets| !offsets.is_empty());
-        searched.flat_map(|offsets| self.list(now, &offsets, most, query.state)).take(most).collect()
+        searched.flat_map(|offsets| self.list(now, &offsets, most, query)).take(most).collect()
+    }
+
+    /// The records among these offsets that the group has not read.
+    pub(in crate::share) fn list_unread(&self, offsets: Range<Offset>) -> impl Iterator<Item = JobRange> {
+        self.unread(offsets).map(|offsets| job(&offsets, None, 0))
     }
 
     /// The last reasons for the failures of up to `most` ranges among these offsets.
@@ -58,7 +64,7 @@ impl Queue {
         let held = self.held.iter().flat_map(|(offsets, _)| order.keys.keys_within(offsets.clone()));
 
         let backlog = |(key, blocked, first): (String, u64, Offset)| {
-            let first = self.list(now, &(first..first.plus(1)), 1, None).pop();
+            let first = self.list(now, &(first..first.plus(1)), 1, &JobQuery::default()).pop();
             KeyBacklog { key, blocked, first }
         };
         order.keys.largest_backlogs(held.collect(), LISTED_KEYS).into_iter().map(backlog).collect()
@@ -119,32 +125,31 @@ impl Queue {
         (next < offsets.end && self.available.get(&next) == Some(&0)).then_some(next)
     }
 
-    /// The first `most` ranges among these offsets that may be in a state.
-    fn list(
-        &self,
-        now: Moment,
-        wanted: &Range<Offset>,
-        most: usize,
-        only: Option<JobState>,
-    ) -> Vec<JobRange> {
-        let may_be = |states: &[JobState]| only.is_none_or(|only| states.contains(&only));
+    /// The first `most` ranges among these offsets that may match a query, whatever their keys.
+    fn list(&self, now: Moment, wanted: &Range<Offset>, most: usize, query: &JobQuery) -> Vec<JobRange> {
         let mut all = Vec::new();
         let mut add = |ranges: &mut dyn Iterator<Item = JobRange>| {
-            let is_wanted = |range: &JobRange| only.is_none_or(|only| range.may_be(only));
-            all.extend(ranges.filter(|range| !range.offsets.is_empty() && is_wanted(range)).take(most));
+            all.extend(ranges.filter(|range| !range.offsets.is_empty() && query.may_match(range)).take(most));
         };
         let plain =
             |offsets: &Range<Offset>, state, attempts| job(&overlap(offsets, wanted), Some(state), attempts);
         let unread = |offsets: &Range<Offset>| job(&overlap(offsets, wanted), None, 0);
 
-        if may_be(&[JobState::Waiting, JobState::Blocked]) {
+        if query.admits(JobState::Waiting) || query.admits(JobState::Blocked) {
             add(&mut self.list_waiting(wanted.start..wanted.end.min(self.unseen)));
         }
-        if may_be(&[JobState::Scheduled, JobState::Retrying]) {
-            let among = if only == Some(JobState::Retrying) { Among::Failed } else { Among::All };
+        if let Some(Earliest { due_ms, offset, records }) = query.earliest {
+            let from = (due_ms, Offset::new(offset.max(0)));
+            let is_wanted = |wait| query.admits(state_of(wait));
+            let earliest = self.delayed.earliest(wanted, from, records.min(Earliest::RECORDS_MAX), is_wanted);
+            add(&mut earliest.into_iter().flat_map(|at| self.list_delayed(at..at.plus(1), Among::All)));
+        } else if query.admits_delayed() {
+            let among = if query.admits(JobState::Scheduled) { Among::All } else { Among::Failed };
             add(&mut self.list_delayed(wanted.clone(), among));
         }
-        add(&mut self.unread(wanted.clone()).map(|offsets| unread(&offsets)));
+        if query.admits(JobState::Waiting) {
+            add(&mut self.list_unread(wanted.clone()));
+        }
         add(&mut self.settling.scheduled().overlapping(wanted).map(unread));
 
         // A job runs until the end of its lock is committed.
@@ -180,14 +185,17 @@ impl Queue {
 
     fn list_delayed(&self, wanted: Range<Offset>, among: Among) -> impl Iterator<Item = JobRange> {
         self.delayed.within(wanted, among).flat_map(|(offsets, wait)| {
-            let state = if wait.failures == 0 { JobState::Scheduled } else { JobState::Retrying };
             self.split_by_blocker(offsets).map(move |(offsets, blocker)| JobRange {
                 due_ms: Some(wait.due_ms),
                 blocked_by: blocker.map(Offset::as_i64),
-                ..job(&offsets, Some(state), wait.failures)
+                ..job(&offsets, Some(state_of(wait)), wait.failures)
             })
         })
     }
+}
+
+fn state_of(wait: Wait) -> JobState {
+    if wait.failures == 0 { JobState::Scheduled } else { JobState::Retrying }
 }
 
 fn job(offsets: &Range<Offset>, state: Option<JobState>, attempts: u16) -> JobRange {
