@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_core::protocol::extensions::INTERNAL_TOPICS;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse};
@@ -209,6 +210,31 @@ impl Client {
     /// Reads the leaders of these topics, or of all, unless the client always knows them.
     pub(crate) async fn update(&self, topics: Option<&[&str]>) -> Result<(), Error> {
         if self.cluster.is_current() { Ok(()) } else { self.metadata(topics).await.map(drop) }
+    }
+
+    /// Reads the brokers, and the leaders of the internal topics that the user may see. A request that names those
+    /// topics would be logged as a denial for any other user.
+    ///
+    /// # Errors
+    /// If no broker responds.
+    pub async fn find_coordinators(&self) -> Result<(), Error> {
+        if !self.cluster.is_current() {
+            let request =
+                Self::metadata_request(None).with_unknown_tagged_fields([INTERNAL_TOPICS.flag()].into());
+            self.cluster.learn(&self.call_any(&request).await?, false);
+        }
+        Ok(())
+    }
+
+    /// Reads the leaders of those topics that the client does not know yet.
+    ///
+    /// # Errors
+    /// If no broker responds.
+    pub async fn find_topics(&self, mut topics: Vec<&str>) -> Result<(), Error> {
+        topics.sort_unstable();
+        topics.dedup();
+        topics.retain(|topic| self.leaders(topic).is_none());
+        if topics.is_empty() { Ok(()) } else { self.update(Some(&topics)).await }
     }
 
     /// Asks another broker for the leaders, after a failure. If none answers, they stay as they were.

@@ -230,6 +230,9 @@ impl Client {
     pub async fn answers(&self, partitions: &[TopicPartition], spec: OffsetSpec) -> Found<Answer> {
         let (mut found, mut attempts) = (Found { known: BTreeMap::new(), failure: None }, self.retry.begin());
         let mut missing: Vec<&TopicPartition> = partitions.iter().collect();
+        let topics = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
+        found.failure = self.find_topics(topics).await.err();
+
         loop {
             self.ask_leaders(&missing, spec, &mut found).await;
             if !self.tries_again(&mut missing, &mut found, &mut attempts).await {

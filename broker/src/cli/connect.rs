@@ -66,15 +66,15 @@ pub(super) fn client(at: &Bootstrap) -> Client {
     client.with_timeout(TIMEOUT + GRACE).with_retry(retry_for(TIMEOUT))
 }
 
-/// A client that knows all brokers and topics. If no broker can be reached, it fails at once.
+/// A client that knows all brokers and coordinators. If no broker can be reached, it fails at once.
 pub(super) fn connect(at: &Bootstrap) -> Result<Client, Failure> {
     let client = client(at);
-    client.metadata(None).wait()?;
+    client.find_coordinators().wait()?;
     Ok(client)
 }
 
 pub(super) fn print_cluster_id(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let id = client(at).metadata(None).wait()?.cluster_id.unwrap_or_default();
+    let id = client(at).metadata(Some(&[])).wait()?.cluster_id.unwrap_or_default();
     Ok(writeln!(out, "{}", printable(&id))?)
 }
 

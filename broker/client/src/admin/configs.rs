@@ -7,6 +7,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
 };
+use kafka_protocol::protocol::StrBytes;
 
 use super::{Outcomes, by_name, only};
 use crate::api::text;
@@ -25,6 +26,8 @@ pub enum Detail {
     Synonyms,
     /// The documentation of each config.
     Documentation,
+    /// Nothing, and only the configs with these names.
+    Only(&'static [&'static str]),
 }
 
 impl Client {
@@ -61,11 +64,15 @@ impl Client {
         names: &[&str],
         detail: Detail,
     ) -> DescribeConfigsRequest {
+        let keys = match detail {
+            Detail::Only(keys) => Some(keys.iter().copied().map(StrBytes::from_static_str).collect()),
+            _ => None::<Vec<_>>,
+        };
         let resources = names.iter().map(|name| {
             DescribeConfigsResource::default()
                 .with_resource_type(resource as i8)
                 .with_resource_name(text(name))
-                .with_configuration_keys(None)
+                .with_configuration_keys(keys.clone())
         });
         DescribeConfigsRequest::default()
             .with_resources(resources.collect())

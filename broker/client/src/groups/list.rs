@@ -95,7 +95,7 @@ impl GroupSummary {
 }
 
 impl Client {
-    /// The groups whose names `is_wanted`, with up to `most` of each coordinator.
+    /// The groups whose names `is_wanted`, with up to `most` of each coordinator. Also reads the leaders of all topics.
     ///
     /// # Errors
     /// If no broker tells the coordinators.
@@ -105,7 +105,22 @@ impl Client {
         most: usize,
         deadline: Instant,
     ) -> Result<GroupList, Error> {
+        self.update(None).await?;
         self.list(&ListGroupsRequest::default(), |it| is_wanted(&it.name), most, deadline, true).await
+    }
+
+    /// Like [`Client::list_groups`] for the share groups. It reads no topics.
+    ///
+    /// # Errors
+    /// If no broker tells the coordinators.
+    pub async fn list_share_groups(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+        most: usize,
+        deadline: Instant,
+    ) -> Result<GroupList, Error> {
+        let request = ListGroupsRequest::default().with_types_filter(vec![text(GroupType::Share.as_str())]);
+        self.list(&request, |it| is_wanted(&it.name), most, deadline, true).await
     }
 
     /// Like [`Client::list_groups`], without the members and the offsets.
@@ -117,6 +132,7 @@ impl Client {
         is_wanted: impl Fn(&str) -> bool,
         deadline: Instant,
     ) -> Result<GroupList, Error> {
+        self.update(None).await?;
         self.list(&ListGroupsRequest::default(), |it| is_wanted(&it.name), usize::MAX, deadline, false).await
     }
 
@@ -176,9 +192,8 @@ impl Client {
         Ok(list)
     }
 
-    /// A request that names the topic would be denied to a user who may not see it.
     async fn group_coordinators(&self) -> Result<Vec<Option<BrokerId>>, Error> {
-        self.update(None).await?;
+        self.find_coordinators().await?;
         Ok(self.leaders(CONSUMER_OFFSETS).unwrap_or_default().to_vec())
     }
 

@@ -65,13 +65,16 @@ impl Client {
         offsets: &GroupOffsets,
         reset: Reset<'_>,
     ) -> Result<BTreeMap<TopicPartition, i64>, ResetError> {
+        let topics = reset.topics(offsets);
+        self.find_topics(topics.iter().map(String::as_str).collect()).await?;
+
         let before = offsets.positions();
         let mut partitions = match reset.topic {
             Some(CONSUMER_OFFSETS | TRANSACTION_STATE) => Vec::new(),
             Some(topic) => self.partitions_of(topic),
             None if before.is_empty() => return Err(ResetError::NoOffsets),
             None => {
-                let all = reset.topics(offsets).into_iter().flat_map(|topic| self.partitions_of(&topic));
+                let all = topics.iter().flat_map(|topic| self.partitions_of(topic));
                 BTreeSet::from_iter(all.chain(before.keys().cloned())).into_iter().collect()
             }
         };

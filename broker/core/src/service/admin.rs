@@ -158,8 +158,8 @@ pub trait Admin: Send + Sync + 'static {
     /// `timeout`. Does not wait for one that is away or draining.
     async fn wait_for_preferred_leaders(&self, partitions: &[(Arc<str>, i32)], timeout: Duration);
 
-    /// The data directory, as it is now.
-    async fn data_dir(&self) -> DataDir;
+    /// The data directory, as it is now, with the partitions of these topics or of all.
+    async fn data_dir(&self, topics: Option<&[&str]>) -> DataDir;
 
     /// Returns an id that no producer had before.
     ///

@@ -75,9 +75,8 @@ pub(crate) async fn list(
     }
     let query = Query::parse(&uri, &["contains"])?;
     let part = query.text("contains").unwrap_or_default().to_lowercase();
-    let is_wanted = |name: &str| name.to_lowercase().contains(&part);
 
-    let Listing { groups, awaiting, is_complete } = gateway.listing(&principal, is_wanted).await?;
+    let Listing { groups, awaiting, is_complete } = gateway.listing(&principal, Some(&part)).await?;
     let groups = groups.into_iter().filter_map(|group| Group::of(group, &awaiting)).collect();
     Ok(json(StatusCode::OK, &Groups { groups, complete: is_complete }))
 }
@@ -90,19 +89,30 @@ pub(crate) struct Listing {
 }
 
 impl Admin {
+    /// The groups whose names contain `part` in lower case. Without it, the groups that may belong to queues.
     pub(crate) async fn listing(
         &self,
         principal: &Principal,
-        is_wanted: impl Fn(&str) -> bool,
+        part: Option<&str>,
     ) -> Result<Listing, HttpError> {
         self.ready().await?;
 
         // The offsets of many groups can take as much memory as messages.
         let _turn = self.reading.acquire(&principal.client(), 1).await;
         let may_see = |resource: Resource<&str>| self.may(principal, Operation::Describe, &resource);
-        let is_shown = |name: &str| is_wanted(name) && may_see(Resource::Group(name));
-        let GroupList { mut groups, gaps, .. } =
-            self.client.list_groups(is_shown, MAX_GROUPS, Instant::now() + LIST_TIMEOUT).await?;
+        let is_shown = |name: &str| {
+            let is_wanted = match part {
+                Some(part) => name.to_lowercase().contains(part),
+                None => self.backend.topic_id(name).is_some(),
+            };
+            is_wanted && may_see(Resource::Group(name))
+        };
+
+        let deadline = Instant::now() + LIST_TIMEOUT;
+        let GroupList { mut groups, gaps, .. } = match part {
+            Some(_) => self.client.list_groups(is_shown, MAX_GROUPS, deadline).await?,
+            None => self.client.list_share_groups(is_shown, MAX_GROUPS, deadline).await?,
+        };
         for offsets in groups.iter_mut().filter_map(|group| group.offsets.as_mut()) {
             offsets.retain_topics(|topic| may_see(Resource::Topic(topic)));
         }

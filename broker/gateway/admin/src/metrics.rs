@@ -198,8 +198,10 @@ impl Admin {
         let may_see = |resource: Resource<&str>| self.may(&principal, Operation::Describe, &resource);
         self.port.add_topic_metrics(page, |topic| may_see(Resource::Topic(topic)));
 
-        let partitions =
-            timeout(DISK_WITHIN, self.backend.data_dir()).await.map(|dir| dir.partitions).unwrap_or_default();
+        let partitions = timeout(DISK_WITHIN, self.backend.data_dir(None))
+            .await
+            .map(|dir| dir.partitions)
+            .unwrap_or_default();
         let sizes =
             partitions.iter().map(|(topic, sizes)| (&**topic, sizes.iter().map(|(_, bytes)| bytes).sum()));
         let mut sizes: Vec<(&str, u64)> =

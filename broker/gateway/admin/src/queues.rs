@@ -70,7 +70,7 @@ pub(crate) async fn list(
     uri: Uri,
 ) -> Result<Response, HttpError> {
     Query::parse(&uri, &[])?;
-    let Listing { groups, awaiting, is_complete } = gateway.listing(&principal, |_| true).await?;
+    let Listing { groups, awaiting, is_complete } = gateway.listing(&principal, None).await?;
 
     let mut queues = Vec::new();
     for (group, lag) in groups {

@@ -24,7 +24,7 @@ const TOPIC: &[Field] = &[Field::new("name", Shape::Text), Field::new("partition
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: AlterReplicaLogDirsRequest = call.decode().await?;
     let own = match call.authorizer().cluster(Operation::Alter) {
-        Ok(()) => Ok(call.backend().data_dir().await.path),
+        Ok(()) => Ok(call.backend().data_dir(Some(&[])).await.path),
         Err(denied) => Err(error_code::of_denied(denied)),
     };
     let error = |path: &str, topic: &str, partition: i32| match &own {

@@ -74,9 +74,13 @@ impl From<Assigned<'_>> for Synonym {
     }
 }
 
-/// All configs of a topic. The configs of its provenance are listed only if they are set, and as read-only, so that no tool copies them.
-/// The configs of SQS are also listed only if they are set.
-pub(super) fn of_topic(configs: &TopicConfigs, cluster: &ClusterConfigs) -> Vec<Entry> {
+/// The wanted configs of a topic. The configs of its provenance are listed only if they are set, and as read-only, so
+/// that no tool copies them. The configs of SQS are also listed only if they are set.
+pub(super) fn of_topic(
+    configs: &TopicConfigs,
+    cluster: &ClusterConfigs,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Vec<Entry> {
     let none = ClusterConfigs::default();
     let cluster = if configs.is_internal { &none } else { cluster };
     let entry = |config: &'static ConfigDef| {
@@ -90,18 +94,22 @@ pub(super) fn of_topic(configs: &TopicConfigs, cluster: &ClusterConfigs) -> Vec<
     };
     let is_rare = |config: &ConfigDef| table::PROVENANCE.contains(config) || sqs::is_of_sqs(config.name);
     let is_listed = |config: &&ConfigDef| !is_rare(config) || configs.set.own(config).is_some();
-    table::TOPIC_CONFIGS.iter().filter(is_listed).map(entry).collect()
+    table::TOPIC_CONFIGS.iter().filter(|config| is_wanted(config.name)).filter(is_listed).map(entry).collect()
 }
 
-/// All configs of a group.
-pub(super) fn of_group(settings: &GroupSettings, cluster: &ClusterConfigs) -> Vec<Entry> {
+/// The wanted configs of a group.
+pub(super) fn of_group(
+    settings: &GroupSettings,
+    cluster: &ClusterConfigs,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Vec<Entry> {
     let entry = |config: &'static ConfigDef| {
         let own = settings.get(config).map(|value| (ConfigSource::DynamicGroup, value));
         let default = config.default_value();
         let synonyms = synonyms(config, own, cluster, &default);
         Entry { value: settings.in_force(config, cluster).unwrap_or(default), ..Entry::new(config, synonyms) }
     };
-    group_table::GROUP_CONFIGS.iter().map(entry).collect()
+    group_table::GROUP_CONFIGS.iter().filter(|config| is_wanted(config.name)).map(entry).collect()
 }
 
 /// The sources of a topic or group config: its `own` value, the defaults of the cluster, and the built-in `default`.

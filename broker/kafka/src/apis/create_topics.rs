@@ -108,12 +108,13 @@ fn configs_in_force(
 ) -> Option<Vec<CreatableTopicConfigs>> {
     let set = requested_configs(topic).ok()?;
     let configs = TopicConfigs { set, replicas: replicas.unsigned_abs().into(), is_internal: false };
-    let described = config_entries::of_topic(&configs, &backend.cluster_configs()).into_iter().map(|entry| {
-        CreatableTopicConfigs::default()
-            .with_name(text(entry.name))
-            .with_value(Some(text(entry.value)))
-            .with_config_source(entry.source as i8)
-    });
+    let described =
+        config_entries::of_topic(&configs, &backend.cluster_configs(), |_| true).into_iter().map(|entry| {
+            CreatableTopicConfigs::default()
+                .with_name(text(entry.name))
+                .with_value(Some(text(entry.value)))
+                .with_config_source(entry.source as i8)
+        });
     Some(described.collect())
 }
 

@@ -76,12 +76,13 @@ fn describe(
     let result = DescribeConfigsResult::default()
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone());
-    match entries(backend, authorizer, resource.resource_type, resource.resource_name.as_str()) {
+    let keys = resource.configuration_keys.as_deref().unwrap_or_default();
+    let is_wanted = |name: &str| keys.is_empty() || keys.iter().any(|key| key.as_str() == name);
+
+    match entries(backend, authorizer, resource.resource_type, resource.resource_name.as_str(), is_wanted) {
         Ok(entries) => {
-            let keys = resource.configuration_keys.as_deref().unwrap_or_default();
-            let is_wanted =
-                |entry: &&Entry| keys.is_empty() || keys.iter().any(|key| key.as_str() == entry.name);
-            let shown = entries.iter().filter(is_wanted).map(|entry| show(entry, request));
+            let shown =
+                entries.iter().filter(|entry| is_wanted(entry.name)).map(|entry| show(entry, request));
             result.with_error_message(None).with_configs(shown.collect())
         }
         Err(error) => {
@@ -90,11 +91,13 @@ fn describe(
     }
 }
 
+/// It may include configs that are not wanted.
 fn entries(
     backend: &dyn Backend,
     authorizer: &Authorizer<'_>,
     kind: i8,
     name: &str,
+    is_wanted: impl Fn(&str) -> bool,
 ) -> Result<Vec<Entry>, TopicError> {
     match kind {
         TOPIC => authorizer.topic(Operation::DescribeConfigs, name)?,
@@ -108,9 +111,11 @@ fn entries(
             let name = TopicName::new(name)?;
             let configs =
                 backend.topic_configs(name.as_str()).ok_or(TopicError::Absent { name: name.to_string() })?;
-            Ok(config_entries::of_topic(&configs, &cluster))
+            Ok(config_entries::of_topic(&configs, &cluster, is_wanted))
         }
-        GROUP => Ok(config_entries::of_group(&backend.group_settings(group_named(name)?), &cluster)),
+        GROUP => {
+            Ok(config_entries::of_group(&backend.group_settings(group_named(name)?), &cluster, is_wanted))
+        }
         BROKER => {
             let defaults = (ConfigSource::DynamicDefaultBroker, backend.broker_configs(None));
             let Some(id) = broker_named(backend, name)? else {

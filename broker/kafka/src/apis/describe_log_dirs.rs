@@ -34,10 +34,6 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         return call.answer(&DescribeLogDirsResponse::default().with_error_code(code));
     }
 
-    let DataDir { path, space, partitions } = call.backend().data_dir().await;
-    let count = partitions.values().map(Vec::len).sum();
-    let mut memory = call.context.responses.topics(count).await;
-
     // Null means all partitions.
     let wanted: Option<HashMap<&str, BTreeSet<i32>>> = request.topics.as_ref().map(|topics| {
         let mut wanted: HashMap<&str, BTreeSet<i32>> = HashMap::new();
@@ -50,6 +46,11 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         Some(wanted) => wanted.get(topic).is_some_and(|partitions| partitions.contains(&partition)),
         None => true,
     };
+
+    let names: Option<Vec<&str>> = wanted.as_ref().map(|wanted| wanted.keys().copied().collect());
+    let DataDir { path, space, partitions } = call.backend().data_dir(names.as_deref()).await;
+    let count = partitions.values().map(Vec::len).sum();
+    let mut memory = call.context.responses.topics(count).await;
 
     let topics = partitions.iter().map(|(name, partitions)| {
         let wanted = partitions.iter().filter(|(number, _)| is_wanted(name, *number));

@@ -49,7 +49,12 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let may_use = |group: &ListedGroup| topics.as_ref().is_none_or(|topics| may_use(&call, group, topics));
 
     let response = ListGroupsResponse::default();
-    let response = match call.backend().list_groups().await {
+    let groups = if types(GroupType::Classic.as_str()) || types(GroupType::Consumer.as_str()) {
+        call.backend().list_groups().await
+    } else {
+        call.backend().listed_share_groups()
+    };
+    let response = match groups {
         Ok(groups) => {
             let listed = groups.into_iter().filter(|it| is_wanted(it) && may_see(&it.group) && may_use(it));
             let listed = listed.map(|group| {

@@ -11,7 +11,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use broker_core::protocol::extensions::{ANONYMOUS, COMPACTION, PINNED};
+use broker_core::protocol::extensions::{ANONYMOUS, COMPACTION, INTERNAL_TOPICS, PINNED};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::{Backend, TopicError, TopicInfo};
 use bytes::Buf;
@@ -21,6 +21,7 @@ use kafka_protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_protocol::messages::{ApiKey, BrokerId, TopicName as WireTopicName};
+use manager_metadata::InternalTopic;
 use manager_metadata::access::{Operation, Resource};
 use manager_metadata::{TopicId, TopicName};
 use raft_core::NodeId;
@@ -76,10 +77,19 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         }
         // Null means all topics. Version 0 has no null, so there an empty list does.
         _ => {
-            backend.wait_for_new_partitions(&|_, _| true).await;
-            memory = budget.topics(backend.partition_count(None)).await;
-            let topics = backend.topics().into_values();
-            let seen = topics.filter(|it| authorizer.may(Operation::Describe, Resource::Topic(&it.name)));
+            let topics: Vec<_> = if INTERNAL_TOPICS.is_in(&request.unknown_tagged_fields) {
+                let names = || InternalTopic::ALL.into_iter().flat_map(InternalTopic::names).copied();
+                backend.wait_for_new_partitions(&|name, _| names().any(|internal| internal == name)).await;
+                memory = budget.topics(names().map(|name| backend.partition_count(Some(name))).sum()).await;
+                names().filter_map(|name| backend.topic(name)).collect()
+            } else {
+                backend.wait_for_new_partitions(&|_, _| true).await;
+                memory = budget.topics(backend.partition_count(None)).await;
+                backend.topics().into_values().collect()
+            };
+            let seen = topics
+                .into_iter()
+                .filter(|it| authorizer.may(Operation::Describe, Resource::Topic(&it.name)));
             seen.filter_map(|topic| backend.published(topic)).map(|topic| found(backend, &topic)).collect()
         }
     };

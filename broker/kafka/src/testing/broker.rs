@@ -405,12 +405,18 @@ impl Admin for FakeBroker {
 
     async fn wait_for_preferred_leaders(&self, _partitions: &[(Arc<str>, i32)], _timeout: Duration) {}
 
-    async fn data_dir(&self) -> DataDir {
+    async fn data_dir(&self, topics: Option<&[&str]>) -> DataDir {
         let sizes = |(name, (_, partitions)): (&Arc<str>, &(_, Vec<FakePartition>))| {
             let sizes = partitions.iter().map(|partition| partition.bytes_from(Offset::ZERO));
             (name.clone(), (0..).zip(sizes).collect())
         };
-        let partitions = self.topics.lock().iter().map(sizes).collect();
+        let partitions = self
+            .topics
+            .lock()
+            .iter()
+            .filter(|(name, _)| topics.is_none_or(|it| it.contains(&&***name)))
+            .map(sizes)
+            .collect();
         DataDir { path: "/data".to_owned(), space: Some((1000, 300)), partitions }
     }
 

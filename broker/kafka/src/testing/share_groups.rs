@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker_coordinators::share::{Cluster, ShareCoordinator, Tenure};
 use broker_core::service::PartitionError;
-use broker_core::service::group::{GroupError, GroupName, GroupType, Groups};
+use broker_core::service::group::{GroupError, GroupName, GroupType, Groups, ListedGroup};
 use broker_core::service::share::{
     ShareGroupDescription, ShareGroups, ShareHeartbeat, ShareMembership, ShareProgress,
 };
@@ -75,6 +75,18 @@ impl FakeBroker {
 impl ShareGroups for FakeBroker {
     fn share_group(&self, name: &str) -> Option<Arc<ShareGroup>> {
         Cluster::metadata(self).share_group(name).cloned()
+    }
+
+    fn share_group_names(&self, prefix: &str) -> Vec<String> {
+        Cluster::metadata(self).share_group_names(prefix).map(str::to_owned).collect()
+    }
+
+    fn dead_letter_sources(&self, topic: &str) -> Vec<String> {
+        Cluster::metadata(self).dead_letter_sources(topic).map(str::to_owned).collect()
+    }
+
+    fn listed_share_groups(&self) -> Result<Vec<ListedGroup>, GroupError> {
+        self.share_coordinator().list(self)
     }
 
     async fn subscribe_share_group(

@@ -10,6 +10,9 @@ use broker_core::protocol::ConfigResource;
 use broker_core::service::group::GroupType;
 use broker_core::service::share::ShareProgress;
 use manager_metadata::configs::DeliveryRate;
+use manager_metadata::configs::group_table::{SHARE_DELIVERY_RATE, SHARE_MAX_RUNNING, SHARE_ON_FAILURE};
+use manager_metadata::configs::sqs;
+use manager_metadata::configs::table::{JOB_EXPIRY_MS, RETENTION_MS};
 use serde::Serialize;
 
 use super::attempts::Attempts;
@@ -59,6 +62,26 @@ pub struct QueueSettings {
 }
 
 impl QueueSettings {
+    /// The configs of the group that [`QueueSettings::of`] reads.
+    pub(super) const OF_GROUP: Detail = Detail::Only(&[
+        "errors.deadletterqueue.topic.name",
+        "share.record.lock.duration.ms",
+        "share.delivery.count.limit",
+        "share.retry.backoff.ms",
+        "share.retry.backoff.max.ms",
+        "share.fetch.max.records",
+        "share.delivery.paused",
+        "share.partition.max.delayed.records",
+        "share.delivery.order",
+        "share.partition.max.blocked.ranges",
+        SHARE_ON_FAILURE.name,
+        SHARE_DELIVERY_RATE.name,
+        SHARE_MAX_RUNNING.name,
+    ]);
+    /// The same of the topic.
+    pub(super) const OF_TOPIC: Detail =
+        Detail::Only(&[RETENTION_MS.name, JOB_EXPIRY_MS.name, sqs::CREATED.name]);
+
     pub(super) fn of(name: &str, partitions: usize, group: &[ConfigEntry], topic: &[ConfigEntry]) -> Self {
         let retention = job_retention(topic);
         let setting = |name| number(group, name).unwrap_or(0);

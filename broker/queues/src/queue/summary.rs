@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use broker_client::Error;
-use broker_client::admin::Detail;
 use broker_client::groups::share::total;
 use broker_client::groups::{GroupOffsets, GroupSummary};
 use broker_client::retry::RetryPolicy;
@@ -50,7 +49,7 @@ impl Queues {
     pub async fn list(&self) -> Result<(Vec<QueueSummary>, Vec<String>), QueueError> {
         self.client.metadata(None).await?;
         let has_topic = |name: &str| self.client.leaders(name).is_some();
-        let list = self.client.list_groups(has_topic, usize::MAX, Instant::now() + LIST_WITHIN).await?;
+        let list = self.client.list_share_groups(has_topic, usize::MAX, Instant::now() + LIST_WITHIN).await?;
         if let Some(gap) = list.gaps.first() {
             return Err(QueueError::Unknown(format!("the list of queues is incomplete: {gap}")));
         }
@@ -99,8 +98,10 @@ impl Queues {
     async fn complete(&self, queues: &mut [QueueSummary]) -> Result<(), Error> {
         let names: Vec<_> = queues.iter().map(|queue| queue.name.clone()).collect();
         let names: Vec<_> = names.iter().map(String::as_str).collect();
-        let groups = self.client.describe_configs(ConfigResource::Group, &names, Detail::Values).await?;
-        let topics = self.client.describe_configs(ConfigResource::Topic, &names, Detail::Values).await?;
+        let groups =
+            self.client.describe_configs(ConfigResource::Group, &names, QueueSettings::OF_GROUP).await?;
+        let topics =
+            self.client.describe_configs(ConfigResource::Topic, &names, QueueSettings::OF_TOPIC).await?;
 
         let mut owners = Vec::new();
         let mut counts = Vec::new();

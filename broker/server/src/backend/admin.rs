@@ -134,10 +134,14 @@ impl Admin for ClusterBackend {
         placement::wait_for_preferred_leaders(self, partitions, timeout).await;
     }
 
-    async fn data_dir(&self) -> DataDir {
+    async fn data_dir(&self, topics: Option<&[&str]>) -> DataDir {
         let metadata = self.metadata();
         let mut partitions: BTreeMap<Arc<str>, Vec<(i32, u64)>> = BTreeMap::new();
-        for topic in metadata.topics() {
+        let topics: Vec<_> = match topics {
+            Some(names) => names.iter().filter_map(|name| metadata.topic(name)).collect(),
+            None => metadata.topics().collect(),
+        };
+        for topic in topics {
             let hosted = topic.numbered().filter_map(|(number, partition)| {
                 let reader = self.registry.get(partition.group)?;
                 Some((i32::try_from(number.as_u32()).ok()?, reader.bytes_from(reader.local_start())))

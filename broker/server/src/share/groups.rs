@@ -21,11 +21,6 @@ use crate::backend::ClusterBackend;
 const SUBSCRIBE_TIME: Duration = Duration::from_secs(5);
 
 impl ClusterBackend {
-    /// The share groups that this broker coordinates, sorted by name.
-    pub fn listed_share_groups(&self) -> Result<Vec<ListedGroup>, GroupError> {
-        self.shares.coordinator.list(self)
-    }
-
     /// Has the status say so if the workers of a group wait for a restore or a promotion.
     fn note_early_workers(&self, name: &str) {
         let metadata = self.metadata();
@@ -49,6 +44,18 @@ impl ClusterBackend {
 impl ShareGroups for ClusterBackend {
     fn share_group(&self, name: &str) -> Option<Arc<ShareGroup>> {
         self.metadata().share_group(name).cloned()
+    }
+
+    fn share_group_names(&self, prefix: &str) -> Vec<String> {
+        self.metadata().share_group_names(prefix).map(str::to_owned).collect()
+    }
+
+    fn dead_letter_sources(&self, topic: &str) -> Vec<String> {
+        self.metadata().dead_letter_sources(topic).map(str::to_owned).collect()
+    }
+
+    fn listed_share_groups(&self) -> Result<Vec<ListedGroup>, GroupError> {
+        self.shares.coordinator.list(self)
     }
 
     async fn subscribe_share_group(

@@ -136,6 +136,11 @@ fn partitions(group: &GroupView, client: &Client) -> Result<Vec<Progress>, Failu
         .group_offsets(&group.name, group.group_type)
         .wait()
         .map_err(|error| refusal(&group.name, error))?;
+
+    let positions = offsets.positions();
+    let assigned = group.assignments().map(|(_, topic, _)| topic);
+    client.find_topics(positions.keys().map(|(topic, _)| topic.as_str()).chain(assigned).collect()).wait()?;
+
     let found = for_display(client).partition_lags(group, &offsets, |_| true).wait();
     hint_at_gap(found.failure);
     let partitions = found.known.into_iter().map(|((topic, partition), lag)| {

@@ -209,7 +209,7 @@ def test_a_list_fails_while_a_partition_has_no_leader_and_its_cursor_stays_valid
 def test_the_list_of_queues_has_all_their_settings(start_node):
     node = start_node()
     flags = ("--ordered", "--on-failure=hold", "--retention=3d", "--expire-after=5d", "--backoff=2s")
-    settings = node.json(*CREATE, *flags)["settings"]
+    settings = node.json(*CREATE, *flags, "--rate=60/m", "--max-running=40")["settings"]
     node.post("/consumers", b'{"topic": "mail", "consumer": "mail.dead"}')
 
     (listed,) = node.json("queue", "list")["queues"]

@@ -28,6 +28,18 @@ impl Metadata {
         self.groups.by_name.values()
     }
 
+    /// The names of the share groups with this prefix, sorted.
+    pub fn share_group_names<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a str> {
+        let rest = self.groups.by_name.range(prefix.to_owned()..).map(|(name, _)| name.as_str());
+        rest.take_while(move |name| name.starts_with(prefix))
+    }
+
+    /// The names of the groups whose dead-letter topic this is, sorted.
+    pub fn dead_letter_sources<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a str> {
+        let rest = self.groups.sources.range((topic.to_owned(), String::new())..);
+        rest.take_while(move |(letters, _)| letters == topic).map(|(_, group)| group.as_str())
+    }
+
     /// The share groups that have a start in this topic, the oldest first.
     pub fn share_groups_of(&self, topic: TopicId) -> impl Iterator<Item = &Arc<ShareGroup>> {
         self.groups.readers_of(topic).filter_map(|number| self.share_group_by_number(number))

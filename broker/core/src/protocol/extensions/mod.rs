@@ -86,6 +86,8 @@ pub const INSTALL_STATE: Extension<Json<QueueState, STATE_BYTES_MAX>> = Extensio
 pub const USERS_OF: Extension<Json<Vec<String>, 1024>> = Extension::new(10_090);
 /// Metadata: the compaction of each partition that the broker leads.
 pub const COMPACTION: Extension<(), Json<CompactionStatus>> = Extension::new(10_000);
+/// Metadata of all topics: only the internal ones.
+pub const INTERNAL_TOPICS: Extension<()> = Extension::new(10_110);
 /// Metadata: marks each pinned partition.
 pub const PINNED: Extension<()> = Extension::new(10_015);
 /// A topic of AlterPartitionReassignments: unpins its partitions, and counts them.

@@ -48,6 +48,10 @@ fn every_extension_keeps_its_tag_and_its_bytes() {
         r#""keys":[{"key":"k","blocked":2,"first":null}],"reasons":[[{"start":7,"end":8},"why"]],"#,
         r#""transaction-start":9}"#
     );
+    let page = concat!(
+        r#"{"state":null,"key":null,"includes_unstable":true,"is_delayed":true,"#,
+        r#""earliest":{"due_ms":5,"offset":7,"records":2},"most_ranges":3}"#,
+    );
     let compaction = concat!(
         r#"{"dirty-bytes":1,"clean-bytes":2,"passes":3,"last-pass-ms":4,"saved-bytes":5,"written-bytes":6,"#,
         r#""is-running":true}"#,
@@ -70,6 +74,7 @@ fn every_extension_keeps_its_tag_and_its_bytes() {
     check(SHARE_PROGRESS, 10_001, "", progress);
     check(LIST_JOBS, 10_010, seven, jobs);
     check(JOB_QUERY, 10_035, r#"{"state":"held","key":7,"includes_unstable":true}"#, "");
+    check(JOB_QUERY, 10_035, page, "");
     check(PURGE, 10_011, "running", seven);
     check(MAKE_DUE, 10_013, r#"{"offsets":{"start":7,"end":9},"includes_scheduled":true}"#, seven);
     check(END_LOCKS, 10_058, r#"[{"start":7,"end":9},"retry"]"#, seven);
@@ -90,6 +95,7 @@ fn every_extension_keeps_its_tag_and_its_bytes() {
     check(INSTALL_STATE, 10_012, state, "");
     check(USERS_OF, 10_090, r#"["mail","mail.dead"]"#, "");
     check(COMPACTION, 10_000, "", compaction);
+    check(INTERNAL_TOPICS, 10_110, "", "");
     check(PINNED, 10_015, "", "");
     check(UNPIN, 10_015, "", "3");
     check(SET_REPLICAS, 10_014, [3], "[[1,2,3]]");

@@ -10,7 +10,7 @@ use manager_metadata::{PartitionId, TopicId};
 
 use super::progress::ShareProgress;
 use crate::service::PartitionError;
-use crate::service::group::{ClientInfo, GroupError, GroupName, GroupState, MemberId};
+use crate::service::group::{ClientInfo, GroupError, GroupName, GroupState, ListedGroup, MemberId};
 
 /// The partitions from which a member fetches, sorted. No list is empty.
 pub type ShareAssignment = BTreeMap<TopicId, Vec<PartitionId>>;
@@ -90,6 +90,18 @@ pub struct ShareMemberDescription {
 pub trait ShareGroups: Send + Sync {
     /// The share group with this name, as far as this broker knows. Any broker can tell.
     fn share_group(&self, name: &str) -> Option<Arc<ShareGroup>>;
+
+    /// The names of the share groups with this prefix, sorted. Any broker can tell.
+    fn share_group_names(&self, prefix: &str) -> Vec<String>;
+
+    /// The names of the groups whose dead-letter topic this is, sorted. Any broker can tell.
+    fn dead_letter_sources(&self, topic: &str) -> Vec<String>;
+
+    /// Lists the share groups that this broker coordinates, sorted by name.
+    ///
+    /// # Errors
+    /// While a coordinator is loading.
+    fn listed_share_groups(&self) -> Result<Vec<ListedGroup>, GroupError>;
 
     /// Creates a group unless it exists, and gives it a start in a topic unless it has one: the earliest offsets, or else what
     /// its configs say. Any broker can do that. `None` if the managers do not confirm it in time.

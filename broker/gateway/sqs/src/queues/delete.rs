@@ -1,6 +1,5 @@
 //! DeleteQueue and PurgeQueue, with the steps of `flotilla queue delete` and `flotilla queue purge --running`.
 
-use broker_core::service::TopicError;
 use broker_core::service::share::Purge;
 use broker_gateway::error::HttpError;
 use broker_gateway_admin::{CHANGE_WITHIN, queue_refusal};
@@ -9,7 +8,6 @@ use broker_queues::redrive::position_group;
 use manager_metadata::access::{Operation, Resource};
 
 use super::QueueRequest;
-use super::list::dead_letter_sources;
 use crate::call::Call;
 use crate::error::SqsError;
 
@@ -23,9 +21,6 @@ pub(crate) async fn delete_queue(call: &Call, request: QueueRequest) -> Result<(
     call.catch_up().await?;
     if !call.gateway.backend.topic_configs(name).is_some_and(|configs| configs.set.has_sqs_configs()) {
         call.queue(name).await?;
-    }
-    if let Some(source_group) = dead_letter_sources(call, name).into_iter().next() {
-        return Err(TopicError::DeadLetterQueue { name: name.to_owned(), source_group }.into());
     }
 
     let client = call.gateway.client.with_timeout(CHANGE_WITHIN);

@@ -4,7 +4,6 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use manager_metadata::TopicName;
 use manager_metadata::access::{Operation, Resource};
-use manager_metadata::configs::group_table::DEAD_LETTER_TOPIC;
 use serde::{Deserialize, Serialize};
 
 use super::queue::Queue;
@@ -65,9 +64,8 @@ pub(crate) async fn list_queues(
     let prefix = request.queue_name_prefix.unwrap_or_default();
     call.catch_up().await?;
 
-    let topics = call.gateway.backend.topics();
-    let names = topics.keys().map(|name| &**name).filter(|name| name.starts_with(&prefix));
-    let (queue_urls, next_token) = urls(call, &page, names);
+    let names = call.gateway.backend.share_group_names(&prefix);
+    let (queue_urls, next_token) = urls(call, &page, names.iter().map(String::as_str));
     Ok(ListQueuesResult { queue_urls, next_token })
 }
 
@@ -97,21 +95,10 @@ pub(crate) async fn list_dead_letter_source_queues(
     let page = Page::parse(request.max_results, request.next_token.as_deref())?;
     call.current_queue(name).await?;
 
-    let sources = dead_letter_sources(call, name);
+    let mut sources = call.gateway.backend.dead_letter_sources(name);
+    sources.retain(|source| source != name);
     let (queue_urls, next_token) = urls(call, &page, sources.iter().map(String::as_str));
     Ok(ListSourcesResult { queue_urls, next_token })
-}
-
-/// The share groups that read some topic and have `topic` as their dead-letter topic, sorted.
-pub(super) fn dead_letter_sources(call: &Call, topic: &str) -> Vec<String> {
-    let backend = &call.gateway.backend;
-    let mut groups = backend.configured_groups();
-    groups.retain(|name| {
-        name != topic
-            && backend.share_group(name).is_some_and(|group| group.topics().len() > 0)
-            && backend.group_settings(name).get(&DEAD_LETTER_TOPIC) == Some(topic)
-    });
-    groups
 }
 
 /// One page of those sorted `names` that are queues and that the client may see, and the token for the next page.

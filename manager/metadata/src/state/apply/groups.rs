@@ -7,8 +7,8 @@ use raft_core::LogIndex;
 use crate::state::configs::ConfigChange;
 use crate::state::entries::Entries;
 use crate::state::groups::{
-    GroupChange, GroupRefused, MAX_READERS_BELOW_LEVEL_10, OffsetReset, ShareGroup, Subscription,
-    is_valid_name,
+    GroupChange, GroupRefused, GroupSettings, MAX_READERS_BELOW_LEVEL_10, OffsetReset, ShareGroup,
+    Subscription, is_valid_name,
 };
 use crate::state::{FeatureLevel, Metadata, Topic, TopicId};
 
@@ -72,7 +72,8 @@ impl Metadata {
         if self.share_group(name).map(|group| group.number) != number {
             return Err(GroupRefused::Unknown);
         }
-        if self.groups.settings.remove_mut(name) || number.is_some() {
+        if self.groups.settings.contains_key(name) || number.is_some() {
+            self.groups.configure(name, GroupSettings::default());
             self.groups.remove(name);
             self.changed_at = at;
         }
@@ -97,15 +98,11 @@ impl Metadata {
             topics.filter_map(|id| self.topic_by_id(id)).map(|topic| topic.partitions.len()).max();
         after.limits().check_partitions(partitions.unwrap_or(0)).map_err(GroupRefused::Setting)?;
 
-        if after.is_empty() {
-            self.groups.settings.remove_mut(name);
-        } else if before.is_empty()
-            && self.count(Entries::ConfiguredGroups) >= self.limit(Entries::ConfiguredGroups)
+        if before.is_empty() && self.count(Entries::ConfiguredGroups) >= self.limit(Entries::ConfiguredGroups)
         {
             return Err(GroupRefused::TooManyConfigured);
-        } else {
-            self.groups.settings.insert_mut(name.to_owned(), after);
         }
+        self.groups.configure(name, after);
         self.changed_at = at;
         Ok(())
     }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{GroupSettings, ShareGroup};
 use crate::state::TopicId;
+use crate::state::configs::group_table::DEAD_LETTER_TOPIC;
 
 /// A clone copies only a few pointers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +23,8 @@ pub(in crate::state) struct Groups {
     pub(in crate::state) starts: usize,
     /// No entry is empty.
     pub(in crate::state) settings: RedBlackTreeMapSync<String, GroupSettings>,
+    /// Each dead-letter topic in `settings` with the name of each group that has it.
+    pub(in crate::state) sources: RedBlackTreeSetSync<(String, String)>,
 }
 
 /// [`Groups`] without its indexes. The lists are sorted by name.
@@ -55,6 +58,22 @@ impl Groups {
         }
     }
 
+    /// Replaces the configs of a group.
+    pub(in crate::state) fn configure(&mut self, name: &str, settings: GroupSettings) {
+        if let Some(before) = self.settings.get(name).and_then(|before| source(name, before)) {
+            self.sources.remove_mut(&before);
+        }
+        if let Some(after) = source(name, &settings) {
+            self.sources.insert_mut(after);
+        }
+
+        if settings.is_empty() {
+            self.settings.remove_mut(name);
+        } else {
+            self.settings.insert_mut(name.to_owned(), settings);
+        }
+    }
+
     /// The numbers of the groups that read a topic, ascending.
     pub(in crate::state) fn readers_of(&self, topic: TopicId) -> impl Iterator<Item = u64> {
         self.readers.range((topic, 0)..=(topic, u64::MAX)).map(|(_, number)| *number)
@@ -72,10 +91,16 @@ impl Groups {
     }
 }
 
+/// The entry of a group in [`Groups::sources`].
+fn source(name: &str, settings: &GroupSettings) -> Option<(String, String)> {
+    Some((settings.get(&DEAD_LETTER_TOPIC)?.to_owned(), name.to_owned()))
+}
+
 impl From<Stored> for Groups {
     fn from(stored: Stored) -> Self {
-        let settings = stored.settings.into_iter().collect();
-        let mut groups = Self { last_number: stored.last_number, settings, ..Self::default() };
+        let settings: RedBlackTreeMapSync<String, GroupSettings> = stored.settings.into_iter().collect();
+        let sources = settings.iter().filter_map(|(name, settings)| source(name, settings)).collect();
+        let mut groups = Self { last_number: stored.last_number, settings, sources, ..Self::default() };
         stored.share_groups.into_iter().for_each(|group| groups.put(group));
         groups
     }

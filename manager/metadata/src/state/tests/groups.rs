@@ -449,3 +449,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_sources_of_a_dead_letter_topic_follow_the_configs() {
+    let mut metadata = cluster(FeatureLevel::CLUSTER_CONFIGS);
+    for (group, letters) in [("b", "dead"), ("a", "dead"), ("c", "dead"), ("d", "dead"), ("c", "dead2")] {
+        accept(&mut metadata, configure(group, &[("errors.deadletterqueue.topic.name", letters)]));
+    }
+    accept(&mut metadata, change("d", GroupChange::Expire(None)));
+
+    assert_eq!(metadata.dead_letter_sources("dead").collect::<Vec<_>>(), ["a", "b"]);
+    assert_eq!(metadata.dead_letter_sources("dead2").collect::<Vec<_>>(), ["c"]);
+}
