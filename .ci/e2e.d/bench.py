@@ -52,7 +52,7 @@ PARTS = {
     "kafka": beside_kafka.PARTS,
     "floor": beside_kafka.PARTS,
     "queue": bench_queue.PARTS,
-    "jobs": bench_jobs.PARTS,
+    "jobs": tuple(bench_jobs.PARTS),
     "scheduled": bench_scheduled.PARTS,
     "sqs": bench_sqs.PARTS,
     "bucket": bench_bucket.PARTS,
@@ -106,9 +106,10 @@ def main():
         "--queue", type=int, metavar="N", help="only measure share groups beside Apache Kafka and RabbitMQ, in N rounds; needs Go, Java and Maven"
     )
     words.add_argument(
-        "--jobs", type=int, metavar="N", help="only measure single jobs beside PostgreSQL, Redis and NATS JetStream, in N rounds; needs Go and micromamba"
+        "--jobs", type=int, metavar="N", help="only measure jobs over HTTP beside the floor, PostgreSQL, Redis and NATS JetStream, in N rounds; needs Go and micromamba"
     )
     words.add_argument("--no-peers", action="store_true", help="with --jobs: measure only Flotilla")
+    words.add_argument("--loads", nargs="+", choices=bench_jobs.LOADS, metavar="LOAD", help=f"with --jobs: the loads, of {', '.join(bench_jobs.LOADS)} (default: those with targets)")
     words.add_argument(
         "--scheduled", type=int, metavar="N", help="only measure a queue with a million scheduled jobs, in N rounds; needs Go"
     )
@@ -172,7 +173,7 @@ def main():
         return print(bench_bucket.measure(given.bucket, given.scale, given.parts))
     if given.jobs:
         say(machine)
-        return print(bench_jobs.measure(given.jobs, given.scale, given.parts, given.baseline, not given.no_peers))
+        return print(bench_jobs.measure(given.jobs, given.scale, given.parts, given.loads, given.baseline, not given.no_peers))
     if given.start:
         say(machine)
         return print(bench_start.measure(given.start, given.seconds, given.baseline))

@@ -1,13 +1,15 @@
-"""Runs the clients in go/ on one queue."""
+"""Runs the clients in go/ on new queues."""
 
 import os
 import select
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 
 from . import programs
+from .loads import Load
 from .servers import System, process_cpu_seconds
 
 # Fails the benchmark if the clients wait for a job that was lost.
@@ -24,16 +26,18 @@ class Sample:
 
 
 class Clients:
-    def __init__(self, system: System, process: "subprocess.Popen[str]") -> None:
+    def __init__(self, system: System, queues: int, process: "subprocess.Popen[str]") -> None:
         self._system = system
+        self._queues = queues
         self._process = process
 
-    def run(self, phase: str, jobs: int) -> Sample:
+    def run(self, phase: str, jobs_per_queue: int) -> Sample:
         """`phase` is "send" or "work". Raises if a request fails, or if a job is lost or delivered twice."""
+        jobs = jobs_per_queue * self._queues
         server_before = self._system.cpu_seconds()
         client_before = process_cpu_seconds(self._process.pid)
 
-        print(phase, jobs, file=self._process.stdin, flush=True)
+        print(phase, jobs_per_queue, file=self._process.stdin, flush=True)
         has_ended = select.select([self._process.stdout], [], [], WITHIN)[0]
         seconds = self._process.stdout.readline() if has_ended else ""
         if not seconds:
@@ -45,12 +49,29 @@ class Clients:
 
 
 @contextmanager
-def connected(system: System, queue: str, count: int) -> Iterator[Clients]:
-    """Creates the queue, and starts `count` clients."""
-    argv = [programs.clients(), system.protocol, system.create_queue(queue), queue, str(count)]
+def connected(system: System, prefix: str, load: Load) -> Iterator[Clients]:
+    """Creates the load's queues, and starts its clients. They all connect to the address for the first queue."""
+    queues = [f"{prefix}_{number}" for number in range(load.queues)]
+    with ThreadPoolExecutor(4) as pool:
+        address, *_ = pool.map(lambda queue: system.create_queue(queue, load), queues)
+
+    flags = {
+        "clients": load.clients,
+        "batch": load.batch,
+        "bytes": load.job_bytes,
+        "keys": load.keys,
+        "ids": load.with_ids,
+    }
+    argv = [
+        programs.clients(),
+        *(f"-{flag}={value}" for flag, value in flags.items()),
+        system.protocol,
+        address,
+        *queues,
+    ]
     env = {**os.environ, **system.client_env}
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=env, text=True) as process:
         try:
-            yield Clients(system, process)
+            yield Clients(system, load.queues, process)
         finally:
             process.kill()

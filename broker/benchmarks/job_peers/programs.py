@@ -1,4 +1,4 @@
-"""Builds the clients and NATS with Go, and installs PostgreSQL and Redis from conda-forge."""
+"""Builds the clients and NATS with Go and the floor with cargo, and installs PostgreSQL and Redis from conda-forge."""
 
 import functools
 import shutil
@@ -18,6 +18,18 @@ def clients() -> Path:
 def nats_server() -> Path:
     """go/go.mod pins the version."""
     return _build("github.com/nats-io/nats-server/v2", "nats-server")
+
+
+@functools.cache
+def floor() -> Path:
+    manifest = Path(__file__).with_name("floor") / "Cargo.toml"
+    target = target_directory() / "e2e/job-peers/floor"
+    run(
+        ["cargo", "build", "--release", "--locked", "--manifest-path", manifest, "--target-dir", target],
+        WITHIN,
+        check=True,
+    )
+    return target / "release/job-floor"
 
 
 @functools.cache

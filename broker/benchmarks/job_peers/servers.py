@@ -2,6 +2,7 @@
 
 import json
 import os
+import secrets
 import socket
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -16,6 +17,7 @@ from system.harness.nodes import Nodes
 from until import until
 
 from . import programs
+from .loads import Load
 
 WITHIN = 120
 HOST = "127.0.0.1"
@@ -45,7 +47,7 @@ class System:
     protocol: str
     stage: Stage
     # Takes the name of a new queue, and returns the address for its clients.
-    create_queue: Callable[[str], str]
+    create_queue: Callable[[str, Load], str]
     client_env: Mapping[str, str] = field(default_factory=dict)
 
     def cpu_seconds(self) -> float:
@@ -68,26 +70,65 @@ def process_cpu_seconds(pid: int) -> float:
 
 
 @contextmanager
-def flotilla(count: int, program: Path | None = None) -> Iterator[System]:
-    with Stage("bench-jobs") as stage, Nodes(stage, count, restore_after=600, program=program) as nodes:
+def flotilla(
+    count: int, program: Path | None = None, protocol: str = "flotilla", with_login: bool = False
+) -> Iterator[System]:
+    with (
+        Stage("bench-jobs") as stage,
+        Nodes(stage, count, restore_after=600, with_tls=with_login, program=program) as nodes,
+    ):
+        as_root, client_env = _require_logins(nodes) if with_login else ([], {})
 
         def leader(queue: str) -> int | None:
-            (partition,) = nodes.json("topic", "describe", queue)["partitions"]
+            (partition,) = nodes.json("topic", "describe", queue, *as_root)["partitions"]
             return partition["leader"] if partition["leader"] in nodes.members else None
 
-        def create_queue(name: str) -> str:
-            nodes.run("queue", "create", name, "--replicas", count)
+        def create_queue(name: str, load: Load) -> str:
+            order = ["--ordered"] if load.keys else []
+            nodes.run("queue", "create", name, "--replicas", count, "--max-fetch", load.batch, *order, *as_root)
             leading = until(f"{name} has a leader", lambda: leader(name), WITHIN)
             return nodes[leading % count + 1].address("http")
 
-        yield System("flotilla", stage, create_queue)
+        yield System(protocol, stage, create_queue, client_env)
+
+
+def _require_logins(nodes: Nodes) -> tuple[list[object], dict[str, str]]:
+    """Returns the flags of a superuser for commands, and the variables of a user with ACLs for the clients."""
+    password = secrets.token_hex(16)
+    file = nodes.stage.dir / "password"
+    file.write_text(password)
+    for user in ("root", "worker"):
+        nodes.run("user", "create", user, "--new-password-file", file)
+
+    nodes.run("acl", "allow", "worker", "read,write", "--topic", "jobs*")
+    nodes.run("acl", "allow", "worker", "read", "--group", "jobs*")
+    nodes.run("cluster", "superuser", "root")
+    nodes.run("cluster", "access", "on")
+    until("clients must log in", lambda: nodes.run("topic", "list", check=False).returncode, WITHIN)
+
+    client_env = {"JOBS_CA": f"{nodes.certs}/ca.pem", "JOBS_USER": "worker", "JOBS_PASSWORD": password}
+    return ["--user", "root", "--password-file", file], client_env
+
+
+@contextmanager
+def floor() -> Iterator[System]:
+    program = programs.floor()
+    with Stage("bench-jobs") as stage:
+        address = f"{HOST}:{stage.port()}"
+        process = stage.process("floor", [program, address, stage.dir / "journal"]).start()
+        until("the floor listens", lambda: "\nlistening" in process.log_since() or not process.alive, WITHIN)
+        if not process.alive:
+            raise RuntimeError(f"the floor has exited: {process.log_since()}")
+
+        # The floor has one queue under all names.
+        yield System("flotilla", stage, lambda _name, _load: address)
 
 
 @contextmanager
 def postgresql() -> Iterator[System]:
     with Stage("bench-jobs") as stage, Postgres(stage, programs.conda_servers(), POSTGRES_SETTINGS) as server:
 
-        def create_queue(name: str) -> str:
+        def create_queue(name: str, _load: Load) -> str:
             server.execute("postgres", POSTGRES_QUEUE.format(name))
             return f"{HOST}:{server.port}"
 
@@ -106,7 +147,7 @@ def redis() -> Iterator[System]:
         def execute(*words: str) -> object:
             return run([folder / "redis-cli", "-e", "-h", HOST, "-p", port, *words], check=True)
 
-        def create_queue(name: str) -> str:
+        def create_queue(name: str, _load: Load) -> str:
             execute("XGROUP", "CREATE", name, name, "0", "MKSTREAM")
             return f"{HOST}:{port}"
 
@@ -140,7 +181,7 @@ def nats(syncs: bool) -> Iterator[System]:
                 ignoring=(OSError, KeyError, ValueError),
             )
 
-        def create_queue(name: str) -> str:
+        def create_queue(name: str, _load: Load) -> str:
             stream = {"name": name, "subjects": [name], "retention": "workqueue", "storage": "file", "num_replicas": 3}
             consumer = {"stream_name": name, "config": {"durable_name": name, "ack_policy": "explicit"}}
             leaders = {create(f"STREAM.CREATE.{name}", stream), create(f"CONSUMER.CREATE.{name}.{name}", consumer)}

@@ -1,82 +1,97 @@
 package main
 
 import (
-	"bytes"
+	"encoding/json"
 	"fmt"
+	"net/http"
 )
 
-// flotilla uses the HTTP API. The queue is a topic and a consumer of the same name.
+// flotilla uses the HTTP API, which the floor serves too. The queue is a topic and a consumer of the same name.
 type flotilla struct {
-	*socket
-	address                                       string
-	sendPath, leasePath, ackPath, ackAndLeasePath string
-	// The body of the request that accepts the held job, or empty.
-	acceptance []byte
+	web
+	queue string
+	// Whether a worker acknowledges and leases with two requests, as it must in SQS.
+	isSeparate bool
+	// The receipts of the held jobs.
+	held []string
+}
+
+type flotillaMessage struct {
+	Key   string `json:"key,omitempty"`
+	Value string `json:"value"`
+	ID    string `json:"id,omitempty"`
+}
+
+type flotillaLease struct {
+	Results  map[string]string
+	Messages []struct{ Value, Receipt string }
 }
 
 func newFlotilla(address, queue string) client {
-	ackPath := fmt.Sprintf("/topics/%s/acks?consumer=%[1]s", queue)
-	return &flotilla{
-		socket:          dial(address),
-		address:         address,
-		sendPath:        fmt.Sprintf("/topics/%s/messages", queue),
-		leasePath:       fmt.Sprintf("/topics/%s/leases?consumer=%[1]s&max=1&wait_ms=1000", queue),
-		ackPath:         ackPath,
-		ackAndLeasePath: ackPath + "&lease=1&wait_ms=1000",
-	}
+	return &flotilla{web: newWeb(address), queue: queue}
 }
 
-func (f *flotilla) send(job []byte) {
-	f.post(f.sendPath, job)
+func newSeparateFlotilla(address, queue string) client {
+	return &flotilla{web: newWeb(address), queue: queue, isSeparate: true}
 }
 
-func (f *flotilla) step(wantsNext bool) []byte {
-	var response []byte
-	switch holdsJob := len(f.acceptance) > 0; {
-	case holdsJob && wantsNext:
-		response = f.accept(f.ackAndLeasePath)
-	case holdsJob:
-		response = f.accept(f.ackPath)
-	case wantsNext:
-		response = f.post(f.leasePath, nil)
+func (f *flotilla) send(jobs []job) {
+	if *batch == 1 {
+		f.sendOne(jobs[0])
+		return
 	}
 
-	if receipt := stringAfter(response, `"receipt":"`); receipt != nil {
-		f.acceptance = fmt.Appendf(f.acceptance, `{"accept":["%s"]}`, receipt)
-	}
-	return stringAfter(response, `"value":"`)
-}
-
-func (f *flotilla) accept(path string) []byte {
-	response := f.post(path, f.acceptance)
-	require(bytes.Contains(response, []byte(`:"done"`)), "a job was not accepted", response)
-
-	f.acceptance = f.acceptance[:0]
-	return response
-}
-
-// post returns the body of the response.
-func (f *flotilla) post(path string, body []byte) []byte {
-	// Without a user agent, the server would close the connection after the response.
-	const request = "POST %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: jobs\r\nContent-Length: %d\r\n\r\n%s"
-	fmt.Fprintf(f, request, path, f.address, len(body), body)
-	isSuccess := bytes.HasPrefix(f.readLine(), []byte("HTTP/1.1 2"))
-
-	size := 0
-	for header := f.readLine(); len(header) > 0; header = f.readLine() {
-		if digits, isFound := bytes.CutPrefix(header, []byte("content-length: ")); isFound {
-			size = number(digits)
-		}
+	messages := make([]flotillaMessage, len(jobs))
+	for index, it := range jobs {
+		messages[index] = flotillaMessage{Key: it.key, Value: it.body, ID: it.id}
 	}
 
-	response := f.readBody(size)
-	require(isSuccess && size > 0, "a request failed", response)
-	return response
+	var response struct{ Results []struct{ Offset int64 } }
+	f.post("/topics/"+f.queue+"/batch", nil, must(json.Marshal(map[string]any{"messages": messages})), &response)
+	require(len(response.Results) == len(jobs), "some jobs were not stored", len(response.Results))
 }
 
-// stringAfter returns the bytes between `start` and the next quote, or nil if `start` is missing.
-func stringAfter(response []byte, start string) []byte {
-	_, rest, _ := bytes.Cut(response, []byte(start))
-	text, _, _ := bytes.Cut(rest, []byte(`"`))
-	return text
+func (f *flotilla) sendOne(it job) {
+	path := "/topics/" + f.queue + "/messages"
+	if it.key != "" {
+		path += "?key=" + it.key
+	}
+	var headers http.Header
+	if it.id != "" {
+		headers = http.Header{"Idempotency-Key": {it.id}}
+	}
+
+	var response struct{ Offset *int64 }
+	f.post(path, headers, []byte(it.body), &response)
+	require(response.Offset != nil, "a job was not stored", it.body)
+}
+
+func (f *flotilla) step(wanted int) []string {
+	var response flotillaLease
+	isCombined := len(f.held) > 0 && wanted > 0 && !f.isSeparate
+	if isCombined {
+		f.accept(fmt.Sprintf("&lease=%d&wait_ms=1000", wanted), &response)
+	} else if len(f.held) > 0 {
+		f.accept("", &response)
+	}
+	if !isCombined && wanted > 0 {
+		f.post(fmt.Sprintf("/topics/%s/leases?consumer=%[1]s&max=%d&wait_ms=1000", f.queue, wanted), nil, nil, &response)
+	}
+
+	bodies := make([]string, len(response.Messages))
+	for index, message := range response.Messages {
+		bodies[index] = message.Value
+		f.held = append(f.held, message.Receipt)
+	}
+	return bodies
+}
+
+func (f *flotilla) accept(parameters string, response *flotillaLease) {
+	path := fmt.Sprintf("/topics/%s/acks?consumer=%[1]s%s", f.queue, parameters)
+	f.post(path, nil, must(json.Marshal(map[string]any{"accept": f.held})), response)
+
+	for _, receipt := range f.held {
+		require(response.Results[receipt] == "done", "a job was not accepted", receipt)
+	}
+	f.held = f.held[:0]
 }

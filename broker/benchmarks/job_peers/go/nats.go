@@ -1,75 +1,64 @@
 package main
 
 import (
-	"bytes"
-	"crypto/rand"
-	"fmt"
+	"context"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 )
 
-// nats uses a stream of JetStream, whose subject and pull consumer have the stream's name.
-type nats struct {
-	*socket
-	queue, pullSubject, inbox string
-	// The subject that acknowledges the held job, or empty.
-	held string
+// natsStream uses a stream of JetStream, whose subject and pull consumer have the stream's name.
+type natsStream struct {
+	stream   jetstream.JetStream
+	consumer jetstream.Consumer
+	queue    string
+	held     []jetstream.Msg
 }
 
 func newNats(address, queue string) client {
-	n := &nats{
-		socket:      dial(address),
-		queue:       queue,
-		pullSubject: fmt.Sprintf("$JS.API.CONSUMER.MSG.NEXT.%s.%[1]s", queue),
-		inbox:       "_INBOX." + rand.Text(),
-	}
-
-	// With these options, a request that no server handles gets an error instead of no answer.
-	fmt.Fprintf(n, "CONNECT %s\r\n", `{"verbose":false,"headers":true,"no_responders":true}`)
-	fmt.Fprintf(n, "SUB %s 1\r\n", n.inbox)
-	greeting := n.readLine()
-	require(bytes.HasPrefix(greeting, []byte("INFO ")), "the server is not NATS", greeting)
-	return n
+	stream := must(jetstream.New(must(nats.Connect("nats://" + address))))
+	return &natsStream{stream: stream, consumer: must(stream.Consumer(context.Background(), queue, queue)), queue: queue}
 }
 
-func (n *nats) send(job []byte) {
-	_, answer := n.request(n.queue, job)
-	require(!bytes.Contains(answer, []byte(`"error"`)), "a job was not stored", answer)
+func (n *natsStream) send(jobs []job) {
+	if *batch == 1 {
+		must(n.stream.Publish(context.Background(), n.queue, []byte(jobs[0].body)))
+		return
+	}
+
+	pending := make([]jetstream.PubAckFuture, len(jobs))
+	for index, it := range jobs {
+		pending[index] = must(n.stream.PublishAsync(n.queue, []byte(it.body)))
+	}
+	for _, publication := range pending {
+		select {
+		case <-publication.Ok():
+		case err := <-publication.Err():
+			check(err)
+		}
+	}
 }
 
-func (n *nats) step(wantsNext bool) []byte {
-	if n.held != "" {
-		n.request(n.held, []byte("+ACK"))
-		n.held = ""
+// step waits only for the confirmation of the last acknowledgement, which the server handles after the others.
+func (n *natsStream) step(wanted int) []string {
+	for index, message := range n.held {
+		if index < len(n.held)-1 {
+			check(message.Ack())
+		} else {
+			check(message.DoubleAck(context.Background()))
+		}
 	}
-	if !wantsNext {
+	n.held = n.held[:0]
+	if wanted == 0 {
 		return nil
 	}
 
-	var job []byte
-	n.held, job = n.request(n.pullSubject, []byte("1"))
-	return job
-}
-
-// request returns the reply subject and the body of the answer.
-func (n *nats) request(subject string, body []byte) (string, []byte) {
-	fmt.Fprintf(n, "PUB %s %s %d\r\n%s\r\n", subject, n.inbox, len(body), body)
-
-	for {
-		line := n.readLine()
-		switch words := bytes.Fields(line); string(words[0]) {
-		case "MSG":
-			// The words are MSG, the subject, the subscription, an optional reply subject, and the size.
-			replySubject := ""
-			if len(words) == 5 {
-				replySubject = string(words[3])
-			}
-			size := number(words[len(words)-1])
-			return replySubject, n.readBody(size + len("\r\n"))[:size]
-		case "HMSG":
-			require(false, "a request failed", n.readLine())
-		case "PING":
-			fmt.Fprint(n, "PONG\r\n")
-		default:
-			require(string(words[0]) == "INFO", "a request failed", line)
-		}
+	var bodies []string
+	fetched := must(n.consumer.Fetch(wanted))
+	for message := range fetched.Messages() {
+		bodies = append(bodies, string(message.Data()))
+		n.held = append(n.held, message)
 	}
+	check(fetched.Error())
+	return bodies
 }

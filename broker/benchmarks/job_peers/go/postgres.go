@@ -4,57 +4,65 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// The prepared statements, by their names. %[1]s is the table.
-var statements = map[string]string{
-	"send":   `INSERT INTO %[1]s (job) VALUES ($1)`,
-	"finish": `DELETE FROM %[1]s WHERE id = $1`,
-	"take": `UPDATE %[1]s SET locked_until = now() + interval '30 seconds'
-		WHERE id = (SELECT id FROM %[1]s WHERE locked_until < now() ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED)
-		RETURNING id, job`,
-}
+// pgx prepares each statement at its first use. %[1]s is the table.
+const (
+	insertJobs = `INSERT INTO %[1]s (job) SELECT unnest($1::text[])`
+	deleteJobs = `DELETE FROM %[1]s WHERE id = ANY($1)`
+	lockJobs   = `UPDATE %[1]s SET locked_until = now() + interval '30 seconds'
+		WHERE id = ANY(ARRAY(SELECT id FROM %[1]s WHERE locked_until < now() ORDER BY id LIMIT $1 FOR UPDATE SKIP LOCKED))
+		RETURNING id, job`
+)
 
 // postgres uses a table. The variables PGUSER and PGPASSWORD contain the login.
 type postgres struct {
-	connection *pgconn.PgConn
-	// The id of the held job, or nil.
-	held []byte
+	connection *pgx.Conn
+	table      string
+	// The ids of the held jobs.
+	held []int64
 }
 
 func newPostgres(address, queue string) client {
-	connection := must(pgconn.Connect(context.Background(), "postgres://"+address+"/postgres?sslmode=disable"))
-	for name, statement := range statements {
-		must(connection.Prepare(context.Background(), name, fmt.Sprintf(statement, queue), nil))
-	}
-	return &postgres{connection: connection}
+	connection := must(pgx.Connect(context.Background(), "postgres://"+address+"/postgres?sslmode=disable"))
+	return &postgres{connection: connection, table: queue}
 }
 
-func (p *postgres) send(job []byte) {
-	must(p.connection.ExecPrepared(context.Background(), "send", [][]byte{job}, nil, nil).Close())
+func (p *postgres) send(jobs []job) {
+	bodies := make([]string, len(jobs))
+	for index, it := range jobs {
+		bodies[index] = it.body
+	}
+	must(p.connection.Exec(context.Background(), fmt.Sprintf(insertJobs, p.table), bodies))
 }
 
-// step sends a batch, which takes one round trip and is one transaction.
-func (p *postgres) step(wantsNext bool) []byte {
-	var batch pgconn.Batch
-	if p.held != nil {
-		batch.ExecPrepared("finish", [][]byte{p.held}, nil, nil)
-	}
-	if wantsNext {
-		batch.ExecPrepared("take", nil, nil, nil)
-	}
-	results := must(p.connection.ExecBatch(context.Background(), &batch).ReadAll())
-
-	if p.held != nil {
-		require(results[0].CommandTag.RowsAffected() == 1, "a job was not deleted", p.held)
-		p.held = nil
-	}
-	if !wantsNext || len(results[len(results)-1].Rows) == 0 {
-		return nil
+// step sends a batch of statements, which takes one round trip and is one transaction.
+func (p *postgres) step(wanted int) []string {
+	var statements pgx.Batch
+	if finished := p.held; len(finished) > 0 {
+		statements.Queue(fmt.Sprintf(deleteJobs, p.table), finished).Exec(func(tag pgconn.CommandTag) error {
+			require(tag.RowsAffected() == int64(len(finished)), "a job was not deleted", finished)
+			return nil
+		})
 	}
 
-	row := results[len(results)-1].Rows[0]
-	p.held = row[0]
-	return row[1]
+	p.held = nil
+	var bodies []string
+	if wanted > 0 {
+		statements.Queue(fmt.Sprintf(lockJobs, p.table), wanted).Query(func(rows pgx.Rows) error {
+			var id int64
+			var body string
+			_, err := pgx.ForEachRow(rows, []any{&id, &body}, func() error {
+				bodies = append(bodies, body)
+				p.held = append(p.held, id)
+				return nil
+			})
+			return err
+		})
+	}
+
+	check(p.connection.SendBatch(context.Background(), &statements).Close())
+	return bodies
 }

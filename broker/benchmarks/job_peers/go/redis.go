@@ -1,71 +1,58 @@
 package main
 
 import (
+	"context"
 	"crypto/rand"
-	"fmt"
+	"errors"
+
+	"github.com/redis/go-redis/v9"
 )
 
-// redis uses a stream, and a consumer group of the same name.
-type redis struct {
-	*socket
+// redisStream uses a stream, and a consumer group of the same name.
+type redisStream struct {
+	client          *redis.Client
 	queue, consumer string
-	// The id of the held job, or empty.
-	held string
+	// The ids of the held jobs.
+	held []string
 }
 
 func newRedis(address, queue string) client {
-	return &redis{socket: dial(address), queue: queue, consumer: rand.Text()}
+	return &redisStream{client: redis.NewClient(&redis.Options{Addr: address, PoolSize: 1}), queue: queue, consumer: rand.Text()}
 }
 
-func (r *redis) send(job []byte) {
-	r.writeCommand("XADD", r.queue, "*", "job", string(job))
-	r.readReply(nil)
+func (r *redisStream) send(jobs []job) {
+	pipeline := r.client.Pipeline()
+	for _, it := range jobs {
+		pipeline.XAdd(context.Background(), &redis.XAddArgs{Stream: r.queue, Values: []string{"job", it.body}})
+	}
+	must(pipeline.Exec(context.Background()))
 }
 
-func (r *redis) step(wantsNext bool) []byte {
-	if r.held != "" {
-		r.writeCommand("XACK", r.queue, r.queue, r.held)
+func (r *redisStream) step(wanted int) []string {
+	pipeline := r.client.Pipeline()
+	var finished *redis.IntCmd
+	if len(r.held) > 0 {
+		finished = pipeline.XAck(context.Background(), r.queue, r.queue, r.held...)
 	}
-	if wantsNext {
-		r.writeCommand("XREADGROUP", "GROUP", r.queue, r.consumer, "COUNT", "1", "STREAMS", r.queue, ">")
-	}
-
-	if r.held != "" {
-		count := r.readLine()
-		require(string(count) == ":1", "a job was not acknowledged", count)
-		r.held = ""
-	}
-	if !wantsNext {
-		return nil
+	taken := &redis.XStreamSliceCmd{}
+	if wanted > 0 {
+		streams := []string{r.queue, ">"}
+		read := &redis.XReadGroupArgs{Group: r.queue, Consumer: r.consumer, Streams: streams, Count: int64(wanted), Block: -1}
+		taken = pipeline.XReadGroup(context.Background(), read)
 	}
 
-	// The strings are the stream, the id, the field and the job.
-	texts := r.readReply(make([]string, 0, 4))
-	if len(texts) == 0 {
-		return nil
+	if _, err := pipeline.Exec(context.Background()); !errors.Is(err, redis.Nil) {
+		check(err)
 	}
-	r.held = texts[1]
-	return []byte(texts[3])
-}
+	require(finished == nil || finished.Val() == int64(len(r.held)), "a job was not acknowledged", finished)
 
-func (r *redis) writeCommand(words ...string) {
-	fmt.Fprintf(r, "*%d\r\n", len(words))
-	for _, word := range words {
-		fmt.Fprintf(r, "$%d\r\n%s\r\n", len(word), word)
+	r.held = r.held[:0]
+	var bodies []string
+	for _, stream := range taken.Val() {
+		for _, message := range stream.Messages {
+			bodies = append(bodies, message.Values["job"].(string))
+			r.held = append(r.held, message.ID)
+		}
 	}
-}
-
-// readReply reads a string or nested arrays of strings, and appends the strings to `texts`.
-func (r *redis) readReply(texts []string) []string {
-	line := r.readLine()
-	if line[0] == '$' {
-		size := number(line[1:])
-		return append(texts, string(r.readBody(size + len("\r\n"))[:size]))
-	}
-
-	require(line[0] == '*', "a command failed", line)
-	for range number(line[1:]) {
-		texts = r.readReply(texts)
-	}
-	return texts
+	return bodies
 }
