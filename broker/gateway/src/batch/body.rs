@@ -1,5 +1,6 @@
 //! Reads the messages in the JSON body of a batch.
 
+use std::borrow::Cow;
 use std::fmt::Display;
 
 use axum::body::Bytes;
@@ -58,7 +59,7 @@ fn even_null<'de, D: Deserializer<'de>>(from: D) -> Result<Option<&'de RawValue>
     Deserialize::deserialize(from).map(Some)
 }
 
-pub(super) fn parse(bytes: &[u8]) -> Result<Vec<NewMessage>, HttpError> {
+pub(super) fn parse(bytes: &Bytes) -> Result<Vec<NewMessage>, HttpError> {
     let invalid = |why: &dyn Display| {
         HttpError::invalid(format!("invalid body: {:.300}. Send JSON such as {EXAMPLE}", why.to_string()))
     };
@@ -71,20 +72,28 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Vec<NewMessage>, HttpError> {
         )));
     }
 
-    let parsed = messages.into_iter().map(parse_message).enumerate();
-    parsed.map(|(index, message)| message.map_err(|error| in_message(index, error))).collect()
+    let body = match &text {
+        Cow::Borrowed(_) => Some(bytes),
+        Cow::Owned(_) => None,
+    };
+    let mut parsed = Vec::with_capacity(messages.len());
+    for (index, message) in messages.into_iter().enumerate() {
+        parsed.push(parse_message(message, body).map_err(|error| in_message(index, error))?);
+    }
+    Ok(parsed)
 }
 
-fn parse_message(json: &RawValue) -> Result<NewMessage, HttpError> {
+/// `body` contains `json`, unless the request's body had another encoding.
+fn parse_message(json: &RawValue, body: Option<&Bytes>) -> Result<NewMessage, HttpError> {
     let message: JsonMessage<'_> = serde_json::from_str(json.get()).map_err(invalid_json)?;
     if message.value.is_none() && message.value_base64.is_none() {
         return Err(HttpError::invalid("the field `value` is missing. For a tombstone, set it to null"));
     }
 
-    let value = message.value.map(text_of).transpose()?.flatten();
+    let value = message.value.map(|value| text_of(value, body)).transpose()?.flatten();
     let mut record = NewRecord {
-        key: either("key", message.key, message.key_base64)?.map(Bytes::from),
-        value: either("value", value, message.value_base64)?.map(Bytes::from),
+        key: either("key", message.key, message.key_base64)?,
+        value: either("value", value, message.value_base64)?,
         headers: message.headers.into_iter().map(header).collect::<Result<_, _>>()?,
         timestamp_ms: None,
     };
@@ -98,12 +107,19 @@ fn parse_message(json: &RawValue) -> Result<NewMessage, HttpError> {
 }
 
 /// A string is stored as its text, and any other JSON except null as it was written.
-fn text_of(value: &RawValue) -> Result<Option<String>, HttpError> {
-    match value.get() {
-        "null" => Ok(None),
-        string if string.starts_with('"') => serde_json::from_str(string).map_err(invalid_json),
-        other => Ok(Some(other.to_owned())),
-    }
+fn text_of(value: &RawValue, body: Option<&Bytes>) -> Result<Option<Bytes>, HttpError> {
+    let json = value.get();
+    let text = match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        None if json == "null" => return Ok(None),
+        None => json,
+        Some(escaped) if escaped.contains('\\') => {
+            return serde_json::from_str::<String>(json).map(|text| Some(text.into())).map_err(invalid_json);
+        }
+        Some(text) => text,
+    };
+
+    let text = text.as_bytes();
+    Ok(Some(body.map_or_else(|| Bytes::copy_from_slice(text), |body| body.slice_ref(text))))
 }
 
 fn header(header: JsonHeader) -> Result<Header, HttpError> {
@@ -111,11 +127,15 @@ fn header(header: JsonHeader) -> Result<Header, HttpError> {
 }
 
 /// The bytes of the field `name`, or of `name_base64`.
-fn either(name: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>, HttpError> {
+fn either<T: From<Vec<u8>>>(
+    name: &str,
+    text: Option<impl Into<T>>,
+    base64: Option<String>,
+) -> Result<Option<T>, HttpError> {
     match (text, base64) {
         (Some(_), Some(_)) => Err(HttpError::invalid(format!("use {name} or {name}_base64, not both"))),
-        (None, Some(encoded)) => from_base64(encoded.as_bytes()).map(Some),
-        (text, None) => Ok(text.map(String::into_bytes)),
+        (None, Some(encoded)) => from_base64(encoded.as_bytes()).map(|bytes| Some(T::from(bytes))),
+        (text, None) => Ok(text.map(Into::into)),
     }
 }
 
@@ -137,4 +157,24 @@ pub(super) fn too_large() -> HttpError {
         "the body exceeds the limit of {BODY_BYTES_MAX} bytes: split the batch into several requests"
     );
     HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_of_value_is_stored_the_same_in_every_encoding() {
+        let values = [r#""größe""#, r#""a\"b\u00e9""#, r#""""#, r#"{"a": "b"}"#, "null"];
+        let stored = [Some("größe"), Some("a\"bé"), Some(""), Some(r#"{"a": "b"}"#), None];
+        let messages = values.map(|value| format!(r#"{{"value": {value}}}"#)).join(",");
+        let text = format!("\u{feff}{{\"messages\": [{messages}]}}");
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+
+        for body in [Bytes::from(text), Bytes::from(utf16)] {
+            let parsed = parse(&body).expect("a valid body");
+            let found: Vec<_> = parsed.into_iter().map(|message| message.record.value).collect();
+            assert_eq!(found, stored.map(|value| value.map(Bytes::from)));
+        }
+    }
 }

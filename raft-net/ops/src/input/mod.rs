@@ -9,6 +9,7 @@ pub mod pem;
 pub mod time;
 pub mod units;
 
+use std::borrow::Cow;
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -29,17 +30,17 @@ pub fn is_utf16(bytes: &[u8]) -> bool {
 ///
 /// # Errors
 /// See [`EncodingError`].
-pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
     let text = if is_utf16(bytes) {
         let (units, []) = bytes.as_chunks::<2>() else { return Err(EncodingError) };
         let unit = if bytes[0] == 0xff { u16::from_le_bytes } else { u16::from_be_bytes };
-        char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>().ok()
+        let text = char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>();
+        text.ok().map(|text| Cow::Owned(text.trim_start_matches(BOM).to_owned()))
     } else {
-        String::from_utf8(bytes.to_vec()).ok()
+        str::from_utf8(bytes).ok().map(|text| Cow::Borrowed(text.trim_start_matches(BOM)))
     };
     // NUL characters are a sign of UTF-32, or of UTF-16 without a BOM.
-    let text = text.filter(|text| !text.contains('\0')).ok_or(EncodingError)?;
-    Ok(text.trim_start_matches(BOM).to_owned())
+    text.filter(|text| !text.contains('\0')).ok_or(EncodingError)
 }
 
 /// Removes surrounding white space, and a BOM that came along from a file.
@@ -111,7 +112,7 @@ pub fn check_user(name: &str) -> Result<(), AmbiguousName> {
 /// # Errors
 /// If it cannot be read, is longer, or is not text.
 pub fn read_text(file: &Path, limit: u64) -> io::Result<String> {
-    decode(&read_bytes(file, limit)?).map_err(io::Error::other)
+    decode(&read_bytes(file, limit)?).map(Cow::into_owned).map_err(io::Error::other)
 }
 
 /// Reads a file of at most `limit` bytes. The limit also ends a device or a pipe that has no size.
