@@ -159,6 +159,9 @@ impl Api for OffsetCommitRequest {
     }
 }
 
+/// Enough for the length and the header of a request.
+const HEAD_BYTES: usize = 64;
+
 /// Any request. With it, the code that sends requests is compiled once.
 pub(crate) trait Encode: Sync {
     fn key(&self) -> i16;
@@ -173,7 +176,11 @@ impl<R: Request + Sync> Encode for R {
     }
 
     fn frame(&self, header: RequestHeader) -> Result<BytesMut, String> {
-        let (mut frame, version) = (BytesMut::zeroed(4), header.request_api_version);
+        let version = header.request_api_version;
+        let size = self.compute_size(version).map_err(|why| why.to_string())?;
+        let mut frame = BytesMut::with_capacity(HEAD_BYTES + size);
+
+        frame.resize(4, 0);
         header.encode(&mut frame, R::header_version(version)).map_err(|why| why.to_string())?;
         self.encode(&mut frame, version).map_err(|why| why.to_string())?;
         Ok(frame)

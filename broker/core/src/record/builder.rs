@@ -48,7 +48,10 @@ impl NewRecord {
 
     /// An upper bound of the bytes that the record takes in a batch.
     pub fn size(&self) -> usize {
-        self.fields().map(|field| field.map_or(0, <[u8]>::len) + 5).sum::<usize>() + OVERHEAD
+        let size = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len) + 5;
+        let headers =
+            self.headers.iter().map(|(key, value)| size(Some(key.as_bytes())) + size(value.as_deref()));
+        OVERHEAD + size(self.key.as_deref()) + size(self.value.as_deref()) + headers.sum::<usize>()
     }
 
     /// The key and the value, and then those of each header.

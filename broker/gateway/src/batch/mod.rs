@@ -98,10 +98,11 @@ fn place(
 ) -> Result<BTreeMap<i32, Vec<Placed>>, HttpError> {
     let placing = Placing::new(gateway, topic);
 
-    let mut placed = BTreeMap::<_, Vec<_>>::new();
+    let per_partition = messages.len() / topic.partitions.len().max(1);
+    let mut placed = BTreeMap::new();
     for (index, message) in messages.into_iter().enumerate() {
         let (partition, message) = placing.place(index, message).map_err(|error| in_message(index, error))?;
-        placed.entry(partition).or_default().push(message);
+        placed.entry(partition).or_insert_with(|| Vec::with_capacity(per_partition)).push(message);
     }
     Ok(placed)
 }

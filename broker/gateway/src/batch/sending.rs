@@ -103,9 +103,11 @@ pub(super) async fn send(
     for (partition, messages) in placed {
         sends.push(send_in_order(gateway, topic, partition, pack(messages, room), deadline));
     }
-    let sent: Vec<_> = stream::iter(sends).buffer_unordered(PARTITIONS_AT_ONCE).collect().await;
+    let mut sent: Vec<(usize, Outcome)> =
+        stream::iter(sends).buffer_unordered(PARTITIONS_AT_ONCE).concat().await;
 
-    sent.into_iter().flatten().collect::<BTreeMap<_, _>>().into_values().collect()
+    sent.sort_unstable_by_key(|(index, _)| *index);
+    sent.into_iter().map(|(_, outcome)| outcome).collect()
 }
 
 /// Packs messages into record batches of at most `room` bytes. A larger message gets a batch of its own.
@@ -132,7 +134,7 @@ async fn send_in_order(
     mut batches: Vec<Packed>,
     deadline: Instant,
 ) -> Vec<(usize, Outcome)> {
-    let mut outcomes = Vec::new();
+    let mut outcomes = Vec::with_capacity(batches.iter().map(|batch| batch.indexes.len()).sum());
     let mut has_failed = false;
 
     batches.reverse();
