@@ -69,7 +69,7 @@ pub(super) enum Answer {
 #[derive(Debug, Default)]
 pub(super) struct Acknowledgements {
     unsent: Vec<AckBatch>,
-    outcomes: BTreeMap<Receipt, Outcome>,
+    outcomes: Vec<(Receipt, Outcome)>,
     /// The last reason why a batch was neither taken nor lost.
     trouble: Option<HttpError>,
 }
@@ -131,7 +131,7 @@ impl Acknowledgements {
     /// Ends all attempts.
     pub(super) fn finish(mut self) -> (BTreeMap<Receipt, Outcome>, Option<HttpError>) {
         self.take_unsent().iter().for_each(|batch| self.give_up(batch));
-        (self.outcomes, self.trouble)
+        (self.outcomes.into_iter().collect(), self.trouble)
     }
 
     fn give_up(&mut self, batch: &AckBatch) {

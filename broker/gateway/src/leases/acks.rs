@@ -28,11 +28,11 @@ const EXAMPLE: &str = r#"{"accept": ["RECEIPT"]}"#;
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Acks {
-    accept: Vec<String>,
-    release: Vec<String>,
-    postpone: Vec<String>,
-    reject: Vec<String>,
-    renew: Vec<String>,
+    accept: Vec<Receipt>,
+    release: Vec<Receipt>,
+    postpone: Vec<Receipt>,
+    reject: Vec<Receipt>,
+    renew: Vec<Receipt>,
     delay_ms: Option<u64>,
     reason: Option<String>,
     lock_ms: Option<u64>,
@@ -80,23 +80,23 @@ impl Acks {
             (self.reject, AcknowledgeType::Reject),
             (self.renew, AcknowledgeType::Renew),
         ];
-        if lists.iter().map(|(list, _)| list.len()).sum::<usize>() > MESSAGES_MAX {
+        let count: usize = lists.iter().map(|(list, _)| list.len()).sum();
+        if count > MESSAGES_MAX {
             return Err(HttpError::invalid(format!("a request may contain at most {MESSAGES_MAX} receipts")));
         }
-        let mut acks = BTreeMap::new();
-        for (text, ack_type) in
-            lists.iter().flat_map(|(list, ack_type)| list.iter().map(|it| (it, *ack_type)))
-        {
-            let receipt = Receipt::parse(text).ok_or_else(|| {
-                HttpError::invalid(format!(
-                    "invalid receipt '{text:.100}': use the receipt of a leased message"
-                ))
-            })?;
-            if acks.insert(receipt, ack_type).is_some() {
-                return Err(HttpError::invalid(format!("receipt '{text}' appears twice: list it only once")));
-            }
+
+        let mut acks = Vec::with_capacity(count);
+        for (list, ack_type) in lists {
+            acks.extend(list.into_iter().map(|receipt| (receipt, ack_type)));
         }
-        Ok(acks)
+
+        // A sorted list becomes a map much faster than its elements are inserted.
+        acks.sort_unstable_by_key(|(receipt, _)| *receipt);
+        if let Some(twice) = acks.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+            let text = twice[0].0.text();
+            return Err(HttpError::invalid(format!("receipt '{text}' appears twice: list it only once")));
+        }
+        Ok(acks.into_iter().collect())
     }
 }
 

@@ -3,9 +3,14 @@
 
 use std::fmt;
 
+use data_encoding::HEXLOWER;
 use manager_metadata::TopicId;
-use serde::{Serialize, Serializer};
+use serde::de::{self, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
+
+/// The length of the longest receipt.
+const TEXT_BYTES_MAX: usize = 86;
 
 /// Who holds locks at one leader of one partition. A lock that is not stored ends with the leader's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -30,12 +35,36 @@ impl Receipt {
 
     /// Reads a receipt, only in the spelling in which it was written.
     pub fn parse(text: &str) -> Option<Self> {
-        let mut parts = text.split('.');
+        let mut parts = text.splitn(5, '.');
         let topic = u32::from_str_radix(parts.next()?, 16).ok()?;
-        let (partition, offset) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
-        let (term, owner) = (parts.next()?.parse().ok()?, Uuid::try_parse(parts.next()?).ok()?);
+        let partition: i32 = parts.next()?.parse().ok()?;
+        let offset: i64 = parts.next()?.parse().ok()?;
+        let term: i32 = parts.next()?.parse().ok()?;
+        let owner = Uuid::try_parse(parts.next()?).ok()?;
+
         let receipt = Self { topic, holder: Holder { partition, term, owner }, offset };
-        (!text.contains('-') && receipt.to_string() == text).then_some(receipt)
+        let is_negative = partition < 0 || offset < 0 || term < 0;
+        (!is_negative && receipt.text() == text).then_some(receipt)
+    }
+
+    /// What a worker gets.
+    pub fn text(&self) -> String {
+        let mut text = String::with_capacity(TEXT_BYTES_MAX);
+        self.write_to(&mut text);
+        text
+    }
+
+    /// Appends its text. With `core::fmt`, that took a tenth of the CPU time for a batch of jobs.
+    pub(super) fn write_to(&self, text: &mut String) {
+        let Self { topic, holder: Holder { partition, term, owner }, offset } = *self;
+
+        HEXLOWER.encode_append(&topic.to_be_bytes(), text);
+        for number in [partition.into(), offset, term.into()] {
+            text.push('.');
+            text.push_str(itoa::Buffer::new().format(number));
+        }
+        text.push('.');
+        text.push_str(owner.simple().encode_lower(&mut Uuid::encode_buffer()));
     }
 
     /// The same receipt for an acknowledgement that names the record and not its lock. Such receipts of different
@@ -51,16 +80,31 @@ impl Receipt {
     }
 }
 
-impl fmt::Display for Receipt {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { topic, holder: Holder { partition, term, owner }, offset } = self;
-        write!(f, "{topic:08x}.{partition}.{offset}.{term}.{}", owner.simple())
+impl Serialize for Receipt {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.text())
     }
 }
 
-impl Serialize for Receipt {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+impl<'de> Deserialize<'de> for Receipt {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_str(ReceiptVisitor)
+    }
+}
+
+struct ReceiptVisitor;
+
+impl Visitor<'_> for ReceiptVisitor {
+    type Value = Receipt;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Receipt, E> {
+        let invalid =
+            || E::custom(format!("invalid receipt '{text:.100}': use the receipt of a leased message"));
+        Receipt::parse(text).ok_or_else(invalid)
     }
 }
 
@@ -72,7 +116,8 @@ mod tests {
     fn a_receipt_is_read_only_as_it_was_written_and_only_for_its_topic() {
         let [topic, later] = [1, 2].map(|id: u128| TopicId::new(Uuid::from_u128(id << 96)));
         let receipt = Receipt::new(topic, Holder { partition: 2, term: 7, owner: Uuid::new_v4() }, 41);
-        let text = receipt.to_string();
+        let text = receipt.text();
+        assert_eq!(text, format!("00000001.2.41.7.{}", receipt.holder.owner.simple()));
         assert_eq!(Receipt::parse(&text), Some(receipt));
         assert!(receipt.is_of(topic) && !receipt.is_of(later));
         for (old, new) in

@@ -51,7 +51,9 @@ impl Leases {
 
         let is_known = |receipt: &Receipt| receipt.is_of(topic.id) && has_partition(&topic, receipt);
         let foreign: Vec<_> = acks.keys().copied().filter(|receipt| !is_known(receipt)).collect();
-        acks.retain(|receipt, _| is_known(receipt));
+        for receipt in &foreign {
+            acks.remove(receipt);
+        }
         let (mut outcomes, trouble) = self.settle(&topic, consumer, acks, remarks).await;
         outcomes.extend(foreign.into_iter().map(|receipt| (receipt, Outcome::Lost)));
 

@@ -32,7 +32,7 @@ impl Handles {
     }
 
     pub(super) fn write(&self, receipt: Receipt) -> String {
-        let receipt = receipt.to_string();
+        let receipt = receipt.text();
         let seal = self.seal(&receipt);
         receipt + "." + &seal
     }
