@@ -11,8 +11,7 @@ use uuid::Uuid;
 
 use super::acknowledgements::AcknowledgeType;
 use super::receipt::{Holder, Receipt};
-use crate::consuming::{MESSAGES_MAX, PLAIN_BYTES};
-use crate::gateway::SMALL_BYTES;
+use crate::consuming::{FETCH_BYTES, MESSAGES_MAX, PLAIN_BYTES};
 use crate::message::Message;
 
 /// The size of the messages of one response, in bytes, unless the first one alone is larger. Only batches that decompress to
@@ -50,7 +49,7 @@ impl Acquired {
     /// Whether [`Acquired::add`] takes less time than the way to another thread.
     pub(super) fn is_quick(fetched: &PartitionData) -> bool {
         let run = fetched.records.clone().unwrap_or_default();
-        run.len() <= SMALL_BYTES && Batches::new(run).map_while(Result::ok).all(|batch| is_quick(&batch))
+        run.len() <= FETCH_BYTES && Batches::new(run).map_while(Result::ok).all(|batch| is_quick(&batch))
     }
 
     /// Adds the locks in one partition. Decompressing can take long.
@@ -61,26 +60,25 @@ impl Acquired {
         let ranges = fetched.acquired_records.iter();
         let offsets =
             ranges.flat_map(|it| (it.first_offset..=it.last_offset).map(|at| (at, it.delivery_count)));
-        let mut locked: BTreeMap<i64, i16> = offsets.take(MESSAGES_MAX).collect();
+        let mut locked: Vec<(i64, i16)> = offsets.take(MESSAGES_MAX).collect();
+        locked.sort_unstable();
+        self.jobs.reserve(locked.len());
+
+        let mut locked = locked.into_iter().peekable();
         for batch in Batches::new(fetched.records.unwrap_or_default()).map_while(Result::ok) {
-            let offsets = batch.base_offset().as_i64()..batch.end_offset().as_i64();
             let mut records = None;
-            while let Some((&wanted, _)) = locked.range(offsets.start..).next()
-                && offsets.contains(&wanted)
-                && self.bytes < LEASED_BYTES
+            while let Some((offset, deliveries)) = locked.next_if(|(at, _)| *at < batch.end_offset().as_i64())
             {
-                let records =
-                    records.get_or_insert_with(|| contents(&batch, PLAIN_BYTES).into_iter().flatten());
-                let Some(Ok(content)) = records.next() else {
-                    self.unreadable.get_or_insert((partition, wanted));
-                    // This counts as a delivery, or these records would block their partition forever.
-                    let unreadable = locked.range(wanted..offsets.end);
-                    self.unused
-                        .extend(unreadable.map(|(offset, _)| (receipt(*offset), AcknowledgeType::Release)));
-                    break;
-                };
-                let offset = content.offset.as_i64();
-                if let Some(deliveries) = locked.remove(&offset) {
+                if offset < batch.base_offset().as_i64() || self.bytes >= LEASED_BYTES {
+                    self.unused.insert(receipt(offset), AcknowledgeType::Return);
+                    continue;
+                }
+
+                let readable = || contents(&batch, PLAIN_BYTES).into_iter().flatten().map_while(Result::ok);
+                let records = records.get_or_insert_with(|| readable().peekable());
+                while records.next_if(|content| content.offset.as_i64() < offset).is_some() {}
+
+                if let Some(content) = records.next_if(|content| content.offset.as_i64() == offset) {
                     let message = Message { partition, content };
                     self.bytes += message.size();
                     self.jobs.push(Job {
@@ -90,12 +88,14 @@ impl Acquired {
                         id: String::new(),
                         identity: String::new(),
                     });
+                } else {
+                    self.unreadable.get_or_insert((partition, offset));
+                    // This counts as a delivery, or the record would block its partition forever.
+                    self.unused.insert(receipt(offset), AcknowledgeType::Release);
                 }
             }
         }
-        for offset in locked.into_keys() {
-            self.unused.entry(receipt(offset)).or_insert(AcknowledgeType::Return);
-        }
+        self.unused.extend(locked.map(|(offset, _)| (receipt(offset), AcknowledgeType::Return)));
     }
 }
 
