@@ -29,6 +29,7 @@ pub mod error;
 pub mod failed;
 mod filter;
 mod gateway;
+mod json_text;
 pub mod leases;
 mod limits;
 mod long_polls;

@@ -7,6 +7,7 @@ use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 
 use crate::error::HttpError;
+use crate::json_text::JsonText;
 
 /// A message of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +22,26 @@ impl Message {
     /// Size of key, value and headers, in bytes.
     pub(crate) fn size(&self) -> usize {
         self.content.size()
+    }
+
+    /// Writes the same fields as [`Serialize`], without the braces.
+    pub(crate) fn write_fields(&self, json: &mut JsonText) {
+        let Content { offset, timestamp_ms, key, value, headers } = &self.content;
+        json.raw(r#""partition":"#).number(self.partition);
+        json.raw(r#","offset":"#).number(offset.as_i64());
+        json.raw(r#","timestamp_ms":"#).number(*timestamp_ms);
+
+        for (name, bytes) in [(r#","key"#, key), (r#","value"#, value)] {
+            json.raw(name);
+            match bytes.as_deref().map(|bytes| (bytes, std::str::from_utf8(bytes))) {
+                None => json.raw(r#"":null"#),
+                Some((_, Ok(text))) => json.raw(r#"":"#).string(text),
+                Some((bytes, Err(_))) => json.raw(r#"_base64":"#).string(&STANDARD.encode(bytes)),
+            };
+        }
+        if !headers.is_empty() {
+            json.raw(r#","headers":"#).value(&Headers(&self.content));
+        }
     }
 }
 
@@ -104,7 +125,13 @@ mod tests {
         };
         let mut message = Message { partition: 2, content };
         assert_eq!(message.size(), 6);
-        let json = |message: &Message| serde_json::to_string(message).expect("JSON");
+        let json = |message: &Message| {
+            let text = serde_json::to_string(message).expect("JSON");
+            let mut fields = JsonText::within(text.len());
+            message.write_fields(&mut fields);
+            assert_eq!(fields.into_bytes().as_deref(), Some(&text.as_bytes()[1..text.len() - 1]));
+            text
+        };
         let before = r#"{"partition":2,"offset":7,"timestamp_ms":5,"key":null,"#;
         assert_eq!(
             json(&message),

@@ -9,12 +9,9 @@ use serde::Serialize;
 
 use crate::ack;
 use crate::error::HttpError;
-use crate::gateway::SMALL_BYTES;
+use crate::json_text::JsonText;
 use crate::message::Message;
 use crate::permits::Permit;
-
-/// Enough for a response with one small job.
-const USUAL_BYTES: usize = 1024;
 
 /// Messages, and the `ack` that confirms them.
 #[derive(Serialize)]
@@ -54,14 +51,9 @@ fn write(page: &impl Serialize, to: &mut impl Write) -> Result<(), HttpError> {
 
 /// The length of a page's body, in bytes.
 fn length(page: &impl Serialize) -> Result<usize, HttpError> {
-    Ok(measure(page)?.length)
-}
-
-/// Measures the body of a page, and builds it if it is too small to wait for memory.
-pub(crate) fn measure(page: &impl Serialize) -> Result<Measured, HttpError> {
-    let mut measured = Measured { length: 0, small: Some(Vec::with_capacity(USUAL_BYTES)) };
-    write(page, &mut measured)?;
-    Ok(measured)
+    let mut counted = JsonText::within(0);
+    write(page, &mut counted)?;
+    Ok(counted.length())
 }
 
 /// Builds the body of a page with this `length`. The permit ends when the client has read it, or is gone.
@@ -84,28 +76,6 @@ struct Unsent {
 impl AsRef<[u8]> for Unsent {
     fn as_ref(&self) -> &[u8] {
         &self.json
-    }
-}
-
-/// Counts the bytes that are written to it.
-pub(crate) struct Measured {
-    pub(crate) length: usize,
-    /// The bytes, unless they exceed [`SMALL_BYTES`].
-    pub(crate) small: Option<Vec<u8>>,
-}
-
-impl Write for Measured {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.length += bytes.len();
-        match &mut self.small {
-            Some(small) if self.length <= SMALL_BYTES => small.extend_from_slice(bytes),
-            _ => self.small = None,
-        }
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }
 

@@ -6,7 +6,6 @@ use broker_core::record::{Batches, contents};
 use broker_core::search::is_quick;
 use kafka_protocol::messages::share_fetch_response::PartitionData;
 use manager_metadata::TopicId;
-use serde::Serialize;
 use uuid::Uuid;
 
 use super::acknowledgements::AcknowledgeType;
@@ -19,18 +18,14 @@ use crate::message::Message;
 const LEASED_BYTES: usize = 8 << 20;
 
 /// A leased message.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub struct Job {
     /// The record, and its partition.
-    #[serde(flatten)]
     pub message: Message,
     /// What the worker acknowledges it with.
     pub receipt: Receipt,
     /// 1 the first time.
     pub deliveries: i16,
-    /// This and the next field are set only for a response in our own JSON.
-    pub(super) id: String,
-    pub(super) identity: String,
 }
 
 /// The locks that one request has taken.
@@ -81,13 +76,7 @@ impl Acquired {
                 if let Some(content) = records.next_if(|content| content.offset.as_i64() == offset) {
                     let message = Message { partition, content };
                     self.bytes += message.size();
-                    self.jobs.push(Job {
-                        message,
-                        receipt: receipt(offset),
-                        deliveries,
-                        id: String::new(),
-                        identity: String::new(),
-                    });
+                    self.jobs.push(Job { message, receipt: receipt(offset), deliveries });
                 } else {
                     self.unreadable.get_or_insert((partition, offset));
                     // This counts as a delivery, or the record would block its partition forever.

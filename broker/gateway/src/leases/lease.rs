@@ -7,35 +7,21 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use broker_core::record::named::identity;
 use broker_core::service::share::LONGEST_LOCK;
-use serde::Serialize;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::acknowledgements::Outcomes;
-use super::acquired::Job;
 use super::coalescing::Leases;
+use super::leased::Leased;
 use super::taking::{LeaseRequest, Taken};
 use crate::auth::Principal;
 use crate::consuming::{LONGEST_WAIT, MESSAGES_MAX};
-use crate::error::{HttpError, json, with_json};
+use crate::error::{HttpError, with_json};
 use crate::failed::unavailable;
-use crate::gateway::DISPLAY_TIMEOUT;
+use crate::gateway::{DISPLAY_TIMEOUT, SMALL_BYTES};
 use crate::offsets::consumer;
 use crate::query::Query;
-use crate::response::{self, Measured};
-
-#[derive(Serialize)]
-struct Leased<'a> {
-    /// Only if the worker has named several queues.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    queue: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    results: Option<&'a Outcomes>,
-    messages: &'a [Job],
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lock_ms: Option<i32>,
-}
+use crate::response;
 
 /// The most queues of one request, and the pause of a request that has found no job in any.
 const QUEUES_MAX: usize = 16;
@@ -103,7 +89,7 @@ pub(crate) async fn lease_by_priority(
                 with_followers: false,
             };
             if let Some(taken) = gateway.take(&principal, wanted).await? {
-                return respond(&gateway, &principal, wanted, taken, None, Some(name)).await;
+                return respond(&gateway, &principal, wanted, taken, None, true).await;
             }
         }
         if Instant::now() >= deadline || gateway.stopping.is_cancelled() {
@@ -118,7 +104,8 @@ pub(crate) async fn lease_by_priority(
 }
 
 fn without_messages(results: Option<&Outcomes>) -> Response {
-    json(StatusCode::OK, &Leased { queue: None, results, messages: &[], lock_ms: None })
+    let leased = Leased { topic: "", names_queue: false, results, jobs: &[], lock_ms: None };
+    with_json(StatusCode::OK, leased.complete(leased.within(leased.usual_length())).into())
 }
 
 /// Waits for messages, and returns the response. `results` are those of the acknowledgements in the same request.
@@ -129,7 +116,7 @@ pub(super) async fn take(
     results: Option<&Outcomes>,
 ) -> Result<Response, HttpError> {
     match gateway.take(principal, wanted).await? {
-        Some(taken) => respond(gateway, principal, wanted, taken, results, None).await,
+        Some(taken) => respond(gateway, principal, wanted, taken, results, false).await,
         None => Ok(without_messages(results)),
     }
 }
@@ -139,25 +126,23 @@ async fn respond(
     gateway: &Leases,
     principal: &Principal,
     wanted: LeaseRequest<'_>,
-    mut taken: Taken,
+    taken: Taken,
     results: Option<&Outcomes>,
-    queue: Option<&str>,
+    names_queue: bool,
 ) -> Result<Response, HttpError> {
-    for job in &mut taken.jobs {
-        job.id = format!("{}:{}", job.message.partition, job.message.content.offset);
-        job.identity = identity(&taken.topic.name, job.message.partition, &job.message.content);
-    }
-
-    let leased = Leased { queue, results, messages: &taken.jobs, lock_ms: taken.lock_ms };
+    let leased =
+        Leased { topic: &taken.topic.name, names_queue, results, jobs: &taken.jobs, lock_ms: taken.lock_ms };
     let undelivered = gateway.undelivered(wanted, &taken);
-    let body = match response::measure(&leased)? {
-        Measured { small: Some(body), .. } => body.into(),
-        Measured { length, .. } => {
-            let memory = timeout(DISPLAY_TIMEOUT, gateway.unsent.acquire(&principal.client(), length)).await;
-            let memory = memory
-                .map_err(|_| unavailable("too many responses are waiting for their clients to read them"))?;
-            response::body(&leased, length, Some(memory))?
-        }
+
+    let draft = leased.within(leased.usual_length());
+    let body = if draft.length() <= SMALL_BYTES {
+        leased.complete(draft).into()
+    } else {
+        let client = principal.client();
+        let memory = timeout(DISPLAY_TIMEOUT, gateway.unsent.acquire(&client, draft.memory())).await;
+        let memory = memory
+            .map_err(|_| unavailable("too many responses are waiting for their clients to read them"))?;
+        response::holding(leased.complete(draft), Some(memory))
     };
     undelivered.keep();
 

@@ -4,7 +4,8 @@
 //! A worker is no member of the group, and has no share session, because its requests may reach any broker. Each visit to the
 //! leaders draws a random owner for its locks, and the receipt carries all that a leader needs to find a lock again.
 //!
-//! - `lease`, `acks`: the endpoints. `registering` knows which groups read a topic, and sets their isolation level.
+//! - `lease`, `acks`: the endpoints. `leased` writes their responses.
+//! - `registering`: knows which groups read a topic, and sets their isolation level.
 //! - `taking`: waits for messages and locks them, for these endpoints and for those of SQS.
 //! - `acquiring`: takes locks from the leaders. `acquired` picks their messages from the batches.
 //! - `waiting`: waits for a message without taking a lock.
@@ -17,6 +18,7 @@ mod acquired;
 mod acquiring;
 pub(super) mod coalescing;
 pub(super) mod lease;
+mod leased;
 mod receipt;
 mod registering;
 mod settling;

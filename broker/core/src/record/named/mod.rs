@@ -20,6 +20,7 @@ pub mod revision;
 use std::str::FromStr;
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 
 pub use self::ids::{BatchIds, IdHash};
 pub(crate) use self::ids::{HashedId, HeadersHash};
@@ -125,14 +126,32 @@ fn number_in(record: &Content, header: &str) -> Option<i64> {
 /// scheduled for the same time, another content. `CRC` is the CRC-32 of the key followed by the value. Workers store
 /// the identity, so never change this function.
 pub fn identity(topic: &str, partition: i32, record: &Content) -> String {
+    let mut text = String::with_capacity(topic.len() + 64);
+    write_identity(&mut text, topic, partition, record);
+    text
+}
+
+/// Appends the [`identity`] of a job.
+pub fn write_identity(text: &mut String, topic: &str, partition: i32, record: &Content) {
+    let mut digits = itoa::Buffer::new();
     if let Some(id) = id_of(record) {
-        return revision::of(record).map_or_else(|| id.to_owned(), |revision| format!("{id}#{revision}"));
+        text.push_str(id);
+        if let Some(revision) = revision::of(record) {
+            text.extend(["#", digits.format(revision)]);
+        }
+        return;
     }
 
     let mut crc = flate2::Crc::new();
     crc.update(record.key.as_deref().unwrap_or_default());
     crc.update(record.value.as_deref().unwrap_or_default());
-    format!("{topic}:{partition}:{}:{}:{:08x}", record.offset, record.timestamp_ms, crc.sum())
+
+    text.push_str(topic);
+    for number in [partition.into(), record.offset.as_i64(), record.timestamp_ms] {
+        text.extend([":", digits.format(number)]);
+    }
+    text.push(':');
+    HEXLOWER.encode_append(&crc.sum().to_be_bytes(), text);
 }
 
 /// Encodes a named batch for a Produce request. The records must have different ids.
