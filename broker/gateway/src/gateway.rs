@@ -30,6 +30,7 @@ use crate::coalescing::Coalescer;
 use crate::error::HttpError;
 use crate::failed::{Failed, RETRY, RETRY_TIMEOUT, retry};
 use crate::limits::HttpLimits;
+use crate::lock_owners::LockOwners;
 use crate::long_polls::LongPolls;
 use crate::named_appending::NamedAppend;
 use crate::permits::{ClientKey, Permit, Pool};
@@ -72,6 +73,7 @@ pub struct Gateway {
     pub stopping: CancellationToken,
     /// Chooses the partition of the next message whose producer does not care.
     pub(crate) turn: AtomicUsize,
+    pub(crate) lock_owners: LockOwners,
     pub(crate) auth: HttpAuth,
     pub(crate) limits: HttpLimits,
     /// The messages that wait for a batch.
@@ -137,6 +139,7 @@ impl Gateway {
             is_serving,
             stopping: CancellationToken::new(),
             turn: AtomicUsize::default(),
+            lock_owners: LockOwners::new(),
             limits,
             appends: Arc::default(),
             named_appends: Arc::default(),

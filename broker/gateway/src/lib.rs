@@ -32,6 +32,7 @@ mod gateway;
 mod json_text;
 pub mod leases;
 mod limits;
+mod lock_owners;
 mod long_polls;
 mod message;
 mod named_appending;

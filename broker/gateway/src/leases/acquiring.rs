@@ -14,7 +14,6 @@ use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic, 
 use kafka_protocol::messages::share_fetch_response::ShareFetchResponse;
 use raft_core::NodeId;
 use tokio::time::Instant;
-use uuid::Uuid;
 
 use super::acquired::Acquired;
 use crate::consuming::FETCH_BYTES;
@@ -95,7 +94,7 @@ impl Gateway {
         lock: Option<Duration>,
         with_followers: bool,
     ) -> Round {
-        let (owner, topic) = (Uuid::new_v4(), queue.topic.id);
+        let (owner, topic) = (self.lock_owners.draw(), queue.topic.id);
         let mut round =
             Round { turn: Some(Arc::new(self.reading.acquire(client, 1).await)), ..Round::default() };
         if let Err(failed) = self.leaders(&queue.topic.name, 0..queue.topic.partitions.len() as i32) {
