@@ -225,6 +225,11 @@ impl<'a> Named<'a> {
         Self { owner, ..self }
     }
 
+    /// Whether it names a lease that holds the locks.
+    pub(super) fn has_owner(&self) -> bool {
+        self.owner.is_some()
+    }
+
     /// Each partition once for each owner, in the order of the request.
     pub(super) fn merged(all: impl Iterator<Item = Self>) -> Vec<Self> {
         let (mut merged, mut positions) = (Vec::<Self>::new(), BTreeMap::new());

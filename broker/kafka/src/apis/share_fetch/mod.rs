@@ -2,16 +2,19 @@
 //!
 //! The acknowledgements are applied first, so the locks that they free count for the same request. It is answered as
 //! soon as it has any record, or a partition has an error. One that asks for no records waits until there are some, and
-//! acquires none.
+//! acquires none. A lease acquires nothing after an acknowledgement has failed.
 
 mod acquiring;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use broker_core::protocol::extensions::{FOLLOWERS, JOB_QUERY, LIST_JOBS, LOCK_DURATION, MERGED_LEASES};
+use broker_core::protocol::extensions::{
+    FOLLOWERS, JOB_QUERY, LIST_JOBS, LOCK_DURATION, LOCK_OWNER, MERGED_LEASES,
+};
 use broker_core::record::Offset;
-use broker_core::service::share::{AcquireLimit, Acquired};
+use broker_core::service::share::{AcquireLimit, Acquired, NO_SESSION};
 use bytes::Bytes;
 use kafka_protocol::messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse,
@@ -66,6 +69,9 @@ const MAX_BYTES: usize = 8 << 20;
 /// The ShareAcquireMode with a strict limit of records.
 const RECORD_LIMIT: u8 = 1;
 
+/// The results of a request's acknowledgements. Those that name their owner also have their position in the request.
+type Acknowledged = BTreeMap<(PartitionKey, Option<usize>), Result<(), Failure>>;
+
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request = call.decode().await?;
     let (base, memory) = fetch(&call, &request).await.unwrap_or_else(|failure| {
@@ -99,7 +105,7 @@ async fn fetch(
     }
     let names = (request.group_id.as_deref(), request.member_id.as_ref());
     let consumer = ShareConsumer::of(call, names, epoch, true, is_renew_ack)?;
-    let added = named.iter().map(|named| named.key);
+    let added = named.iter().filter(|named| !named.has_owner()).map(|named| named.key);
     let partitions = match &consumer.session {
         _ if consumer.is_final() => Vec::new(),
         Some(session) => session.update(added, forgotten(request), &call.context.responses)?,
@@ -130,21 +136,12 @@ async fn fetch(
 
     named.retain(|named| !named.batches.is_empty());
     let mut acquiring = Acquiring::open(call, &consumer, partitions).await;
-    let acknowledging = gather::each(&named, AT_ONCE, |named| consumer.acknowledge(call, named));
-    let (results, mut memory) = if acquiring.is_ordered() && !named.is_empty() {
-        // An ordered group commits its locks too, so one commit serves the acknowledgements and the next records.
-        Box::pin(async { tokio::join!(biased; acknowledging, acquiring.acquire(limit, Instant::now())) })
-            .await
-    } else {
-        (acknowledging.await, Reserved::default())
-    };
-    consumer.finish();
-    let acknowledged: BTreeMap<_, _> = named.iter().map(|named| named.key).zip(results).collect();
+    let (acknowledged, mut memory) = acknowledge(call, &consumer, &named, &mut acquiring, limit).await;
 
-    if !acquiring.has_records() {
+    let has_failed = acknowledged.values().any(Result::is_err);
+    if !acquiring.has_records() && (!has_failed || consumer.session.is_some()) {
         // The client should learn at once that it has lost a lock.
-        let deadline = if acknowledged.values().all(Result::is_ok) { deadline } else { Instant::now() };
-        memory = acquiring.acquire(limit, deadline).await;
+        memory = acquiring.acquire(limit, if has_failed { Instant::now() } else { deadline }).await;
     }
 
     let slots = acquiring.slots;
@@ -157,6 +154,41 @@ async fn fetch(
         .with_throttle_time_ms(throttled.as_millis().try_into().unwrap_or(i32::MAX));
     response.unknown_tagged_fields.extend(jobs);
     Ok((response, memory))
+}
+
+/// Commits the acknowledgements. An ordered group commits its locks too, so it acquires the next records meanwhile, and one
+/// commit serves both.
+async fn acknowledge(
+    call: &Call<'_>,
+    consumer: &ShareConsumer,
+    named: &[Named<'_>],
+    acquiring: &mut Acquiring<'_>,
+    limit: AcquireLimit,
+) -> (Acknowledged, Reserved) {
+    let has_failed = &AtomicBool::new(false);
+    let acknowledging = gather::each(named, AT_ONCE, |named| async move {
+        let result = consumer.acknowledge(call, named).await;
+        has_failed.fetch_or(result.is_err(), Ordering::Relaxed);
+        result
+    });
+
+    let (results, memory) = if acquiring.is_ordered() && !named.is_empty() {
+        // A lost lock fails in the first poll, which comes before that of this future.
+        let meanwhile = async {
+            if has_failed.load(Ordering::Relaxed) && consumer.session.is_none() {
+                return Reserved::default();
+            }
+            acquiring.acquire(limit, Instant::now()).await
+        };
+        Box::pin(async { tokio::join!(biased; acknowledging, meanwhile) }).await
+    } else {
+        (acknowledging.await, Reserved::default())
+    };
+    consumer.finish();
+
+    let keys =
+        named.iter().enumerate().map(|(position, named)| (named.key, named.has_owner().then_some(position)));
+    (keys.zip(results).collect(), memory)
 }
 
 /// The duration that a lease has chosen for its locks.
@@ -177,13 +209,15 @@ fn listed_jobs(request: &ShareFetchRequest, slots: &[Slot]) -> Option<(i32, Byte
 }
 
 fn named(request: &ShareFetchRequest) -> Vec<Named<'_>> {
+    let is_lease = request.share_session_epoch == NO_SESSION;
     Named::merged(request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| {
+        topic.partitions.iter().map(move |partition| {
             let batches = partition.acknowledgement_batches.iter();
             let batches =
                 batches.map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..])).collect();
             let key = (TopicId::new(topic.topic_id), partition.partition_index);
-            Named::new(key, batches, &partition.unknown_tagged_fields)
+            let tags = &partition.unknown_tagged_fields;
+            Named::new(key, batches, tags).with_owner(LOCK_OWNER.request_in(tags).filter(|_| is_lease))
         })
     }))
 }
@@ -204,12 +238,13 @@ fn count(call: &Call<'_>, slot: &Slot) -> u64 {
     volume.bytes
 }
 
-/// Lists the partitions that are new in the session, or have records, an error or acknowledgements.
+/// Lists the partitions that are new in the session, or have records, an error or acknowledgements. The results for named
+/// owners come last.
 fn response(
     call: &Call<'_>,
     consumer: &ShareConsumer,
     slots: Vec<Slot>,
-    mut acknowledged: BTreeMap<PartitionKey, Result<(), Failure>>,
+    mut acknowledged: Acknowledged,
 ) -> ShareFetchResponse {
     let mut hints = Hints::default();
     let mut partitions = Vec::new();
@@ -246,7 +281,7 @@ fn response(
         };
 
     for Slot { key, is_new, partition, acquired } in slots {
-        let of_acks = acknowledged.remove(&key);
+        let of_acks = acknowledged.remove(&(key, None));
         if is_new || of_acks.is_some() || partition.is_err() || !acquired.records.is_empty() {
             let lease_epoch = partition.as_ref().ok().filter(|_| consumer.session.is_none());
             let lease_epoch = lease_epoch.map(|partition| partition.leader_epoch().as_i32());
@@ -259,7 +294,7 @@ fn response(
             );
         }
     }
-    for (key, result) in acknowledged {
+    for ((key, _), result) in acknowledged {
         list(key, None, result.err(), Acquired::default(), None);
     }
 
@@ -277,7 +312,6 @@ fn response(
 
 #[cfg(any(test, feature = "testing"))]
 pub(super) fn full_request(version: i16) -> Extended<ShareFetchRequest> {
-    use broker_core::service::share::NO_SESSION;
     use kafka_protocol::messages::share_fetch_request::{
         AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,
     };
