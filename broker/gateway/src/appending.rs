@@ -70,7 +70,7 @@ impl Part for Append {
     }
 
     fn call<'a>(
-        gateway: &'a Gateway,
+        gateway: &'a Arc<Gateway>,
         target: &'a Target,
         parts: Vec<Self>,
     ) -> BoxFuture<'a, Vec<Self::Outcome>> {

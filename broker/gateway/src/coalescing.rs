@@ -29,7 +29,7 @@ pub(crate) trait Part: Sized + Send + 'static {
     fn room(gateway: &Gateway, key: &Self::Key) -> usize;
     /// Makes the call, and returns the outcome of each part.
     fn call<'a>(
-        gateway: &'a Gateway,
+        gateway: &'a Arc<Gateway>,
         key: &'a Self::Key,
         parts: Vec<Self>,
     ) -> BoxFuture<'a, Vec<Self::Outcome>>;
@@ -178,7 +178,7 @@ mod tests {
             unreachable!()
         }
 
-        fn call<'a>(_: &'a Gateway, (): &'a (), _: Vec<Self>) -> BoxFuture<'a, Vec<()>> {
+        fn call<'a>(_: &'a Arc<Gateway>, (): &'a (), _: Vec<Self>) -> BoxFuture<'a, Vec<()>> {
             unreachable!()
         }
     }

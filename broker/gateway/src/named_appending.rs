@@ -47,7 +47,11 @@ impl Part for NamedAppend {
         gateway.batch_room(&target.topic)
     }
 
-    fn call<'a>(gateway: &'a Gateway, target: &'a Target, parts: Vec<Self>) -> BoxFuture<'a, Vec<Outcome>> {
+    fn call<'a>(
+        gateway: &'a Arc<Gateway>,
+        target: &'a Target,
+        parts: Vec<Self>,
+    ) -> BoxFuture<'a, Vec<Outcome>> {
         Box::pin(append_new(parts, |records| {
             gateway.append_named_once(&target.topic, target.partition, named::encode(records))
         }))

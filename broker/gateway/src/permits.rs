@@ -59,6 +59,13 @@ impl Pool {
         Some(Permit { own, total: self.free.clone().try_acquire_many_owned(units).ok()? })
     }
 
+    /// Like [`Pool::try_acquire`], if at least half a share stays free for those that have no alternative.
+    pub(crate) fn try_acquire_spare(&self, client: &ClientKey, units: usize) -> Option<Permit> {
+        let mut permit = self.try_acquire(client, self.share as usize / 2 + units)?;
+        permit.shrink_to(units);
+        Some(permit)
+    }
+
     /// The units that all clients hold, and their limit.
     pub(crate) fn total_use(&self) -> (usize, usize) {
         (self.total as usize - self.free.available_permits(), self.total as usize)
@@ -118,6 +125,14 @@ mod tests {
         let _large = pool.try_acquire(&client(1), 7).expect("it holds nothing else");
         assert!(pool.try_acquire(&client(1), 1).is_none());
         assert!(pool.try_acquire(&client(2), 4).is_none() && pool.try_acquire(&client(2), 3).is_some());
+    }
+
+    #[test]
+    fn spare_units_leave_half_of_the_share() {
+        let pool = Pool::new(40, 8);
+        let spare: Vec<_> = std::iter::from_fn(|| pool.try_acquire_spare(&client(1), 2)).collect();
+        assert_eq!(spare.len(), 2);
+        assert!(pool.try_acquire(&client(1), 4).is_some());
     }
 
     #[test]

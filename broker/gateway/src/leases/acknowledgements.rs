@@ -91,6 +91,11 @@ impl Acknowledgements {
         std::mem::take(&mut self.unsent)
     }
 
+    /// The same if there is exactly one batch.
+    pub(super) fn take_only(&mut self) -> Option<AckBatch> {
+        if self.unsent.len() == 1 { self.unsent.pop() } else { None }
+    }
+
     /// Notes the result of one attempt.
     pub(super) fn answered(&mut self, mut batch: AckBatch, answer: Result<Answer, Failed>) {
         match answer {

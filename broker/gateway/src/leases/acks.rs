@@ -134,13 +134,24 @@ pub(crate) async fn acknowledge(
     gateway.check_reader(&principal, &name, consumer)?;
     let topic = gateway.topic(&name).await?;
 
-    let (results, trouble) = gateway.acknowledge(&principal, (&topic, consumer), acks, &remarks).await?;
+    let wanted = next.filter(|most| *most > 0).map(|most| LeaseRequest {
+        topic: &name,
+        consumer,
+        most,
+        wait,
+        lock,
+        with_followers: false,
+    });
+    let next = wanted.and_then(|wanted| gateway.next_lease(&principal, &topic, wanted));
+    let (results, trouble, round) =
+        gateway.acknowledge_and_lease(&principal, (&topic, consumer), acks, &remarks, next).await?;
     let error = error_of(&results.values().copied().collect::<Vec<_>>(), trouble);
 
-    if let Some(most) = next.filter(|most| *most > 0 && error.is_none()) {
-        let wanted = LeaseRequest { topic: &name, consumer, most, wait, lock, with_followers: false };
+    if let Some(wanted) = wanted.filter(|_| error.is_none()) {
+        let visited = round.map(|round| (topic, round));
+        let leased = lease::take(&gateway, &principal, wanted, Some(&results), visited).await;
         // The acknowledgements have taken effect, which any other status would deny.
-        return Ok(lease::take(&gateway, &principal, wanted, Some(&results)).await.unwrap_or_else(|error| {
+        return Ok(leased.unwrap_or_else(|error| {
             let body = serde_json::json!({"results": results, "messages": [], "lease_error": error.message});
             json(StatusCode::OK, &body)
         }));

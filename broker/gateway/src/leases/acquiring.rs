@@ -11,11 +11,15 @@ use broker_core::protocol::extensions::{FOLLOWERS, LOCK_DURATION, MERGED_LEASES}
 use broker_core::service::TopicInfo;
 use broker_core::service::share::NO_SESSION;
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic, ShareFetchRequest};
-use kafka_protocol::messages::share_fetch_response::ShareFetchResponse;
+use kafka_protocol::messages::share_fetch_response::{PartitionData, ShareFetchResponse};
+use kafka_protocol::protocol::StrBytes;
+use manager_metadata::TopicId;
 use raft_core::NodeId;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::acquired::Acquired;
+use super::receipt::name_of;
 use crate::consuming::FETCH_BYTES;
 use crate::failed::{Failed, repeatable};
 use crate::gateway::{DISPLAY_TIMEOUT, Gateway};
@@ -42,11 +46,29 @@ impl Queue<'_> {
             .with_partitions(partitions.collect());
         ShareFetchRequest::default()
             .with_group_id(Some(text(self.consumer).into()))
-            .with_member_id(Some(text("http")))
+            .with_member_id(Some(StrBytes::from_static_str("http")))
             .with_share_session_epoch(NO_SESSION)
             .with_min_bytes(1)
             .with_max_bytes(FETCH_BYTES as i32)
             .with_topics(vec![topic])
+    }
+
+    /// A request that locks up to `most` messages for `owner`.
+    pub(super) fn lease(
+        &self,
+        partitions: &[i32],
+        owner: Uuid,
+        most: usize,
+        lock: Option<Duration>,
+    ) -> ShareFetchRequest {
+        let mut request = self
+            .look(partitions)
+            .with_member_id(Some(name_of(owner)))
+            .with_max_records(most as i32)
+            .with_batch_size(most as i32)
+            .with_unknown_tagged_fields([MERGED_LEASES.flag()].into());
+        request.unknown_tagged_fields.extend(lock.map(|lock| LOCK_DURATION.request(&lock)));
+        request
     }
 }
 
@@ -67,6 +89,41 @@ impl Round {
         if !matches!(self.failed, Some(Failed::Refused(_))) {
             self.failed = Some(failed);
         }
+    }
+
+    /// Notes the failures in a leader's response, and returns the partitions that have locked messages.
+    pub(super) fn note_response(&mut self, response: ShareFetchResponse) -> Vec<PartitionData> {
+        let mut locked = Vec::new();
+        for partition in response.responses.into_iter().flat_map(|topic| topic.partitions) {
+            match Failed::from_code(partition.error_code, partition.error_message.as_deref()) {
+                Some(failed) => self.note(failed),
+                None => self.lock_ms = Some(response.acquisition_lock_timeout_ms),
+            }
+            if !partition.acquired_records.is_empty() {
+                locked.push(partition);
+            }
+        }
+        locked
+    }
+
+    /// Adds the messages of these partitions. Reading goes on if the client disconnects, so the reading thread takes
+    /// the round with its turn.
+    pub(super) async fn read(
+        mut self,
+        topic: TopicId,
+        owner: Uuid,
+        locked: Vec<PartitionData>,
+    ) -> Result<Self, Failed> {
+        let is_quick = locked.iter().all(Acquired::is_quick);
+        let read = move || {
+            locked.into_iter().for_each(|partition| self.acquired.add(topic, owner, partition));
+            self
+        };
+
+        if is_quick {
+            return Ok(read());
+        }
+        tokio::task::spawn_blocking(read).await.map_err(|why| Failed::Again(why.to_string()))
     }
 }
 
@@ -107,14 +164,8 @@ impl Gateway {
             if is_full || first_locked.is_some_and(|at| at.elapsed() > FILL_WITHIN) {
                 break;
             }
-            let mut request = queue
-                .look(&partitions)
-                .with_member_id(Some(text(&owner.simple().to_string())))
-                .with_max_bytes(bytes_left as i32)
-                .with_max_records(missing as i32)
-                .with_batch_size(missing as i32)
-                .with_unknown_tagged_fields([MERGED_LEASES.flag()].into());
-            request.unknown_tagged_fields.extend(lock.map(|lock| LOCK_DURATION.request(&lock)));
+            let mut request =
+                queue.lease(&partitions, owner, missing, lock).with_max_bytes(bytes_left as i32);
             request.unknown_tagged_fields.extend(with_followers.then(|| FOLLOWERS.flag()));
             let within = if first_locked.is_some() { DISPLAY_TIMEOUT } else { LEADER_TIMEOUT };
             let response = match self.share_fetch(queue, leader, &request, within).await {
@@ -124,40 +175,35 @@ impl Gateway {
                     continue;
                 }
             };
-            let mut fetched: Vec<_> = response.responses.into_iter().flat_map(|it| it.partitions).collect();
-            let failures =
-                fetched.iter().map(|it| Failed::from_code(it.error_code, it.error_message.as_deref()));
-            let failures: Vec<Failed> = failures.flatten().collect();
-            if failures.len() < partitions.len() {
-                round.lock_ms = Some(response.acquisition_lock_timeout_ms);
-            }
-            failures.into_iter().for_each(|failed| round.note(failed));
-            fetched.retain(|it| !it.acquired_records.is_empty());
-            if fetched.is_empty() {
+            let locked = round.note_response(response);
+            if locked.is_empty() {
                 continue;
             }
+
             first_locked.get_or_insert_with(Instant::now);
-            let bytes = fetched.iter().flat_map(|it| &it.records).map(|run| run.len()).sum();
+            let bytes = locked.iter().flat_map(|it| &it.records).map(|run| run.len()).sum();
             bytes_left = bytes_left.saturating_sub(bytes);
-            let is_quick = fetched.iter().all(Acquired::is_quick);
-            // Reading goes on if the client disconnects, so the thread itself must hold the turn.
-            let read = move || {
-                fetched.into_iter().for_each(|partition| round.acquired.add(topic, owner, partition));
-                round
-            };
-            let read = if is_quick { Ok(read()) } else { tokio::task::spawn_blocking(read).await };
-            round = match read {
+            round = match round.read(topic, owner, locked).await {
                 Ok(round) => round,
-                Err(why) => {
-                    return Round { failed: Some(Failed::Again(why.to_string())), ..Round::default() };
-                }
+                Err(failed) => return Round { failed: Some(failed), ..Round::default() },
             };
         }
         round
     }
 
-    /// Sends a ShareFetch. Gives up once that broker no longer leads its first partition, because it may hang.
+    /// Sends a ShareFetch without acknowledgements, which can always be repeated.
     pub(super) async fn share_fetch(
+        &self,
+        queue: Queue<'_>,
+        leader: NodeId,
+        request: &ShareFetchRequest,
+        within: Duration,
+    ) -> Result<ShareFetchResponse, Failed> {
+        repeatable(self.share_fetch_once(queue, leader, request, within).await)
+    }
+
+    /// Sends a ShareFetch. Gives up once that broker no longer leads its first partition, because it may hang.
+    pub(super) async fn share_fetch_once(
         &self,
         queue: Queue<'_>,
         leader: NodeId,
@@ -167,15 +213,15 @@ impl Gateway {
         let first = request.topics.iter().flat_map(|topic| &topic.partitions).next();
         let first = first.map_or(0, |partition| partition.partition_index);
         let response = tokio::select! {
-            response = self.call(leader, request, within) => repeatable(response)?,
+            response = self.call(leader, request, within) => response?,
             () = self.leader_becomes(&queue.topic.name, first, |now| now != Some(leader)) => {
-                return Err(Failed::Again(format!("broker {leader} no longer leads partition {first}")));
+                return Err(Failed::Unknown(format!("broker {leader} no longer leads partition {first}")));
             }
         };
         self.note_throttle(response.throttle_time_ms);
 
         let failed = Failed::from_code(response.error_code, response.error_message.as_deref());
-        repeatable(failed.map_or(Ok(response), Err))
+        failed.map_or(Ok(response), Err)
     }
 }
 
@@ -183,7 +229,6 @@ impl Gateway {
 mod tests {
     use broker_core::record::LeaderEpoch;
     use broker_core::service::PartitionInfo;
-    use manager_metadata::TopicId;
 
     use super::*;
 

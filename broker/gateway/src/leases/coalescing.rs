@@ -1,4 +1,5 @@
-//! Lets workers that ask at the same time share one visit to the leaders, and then one request for their acknowledgements.
+//! Lets workers that ask at the same time share one visit to the leaders, and then one request for their
+//! acknowledgements and their next leases.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -63,12 +64,23 @@ struct AcksKey {
     /// With the term in the key, no lock of a new leader waits behind a call to an earlier leader that hangs.
     term: i32,
     remarks: Remarks,
+    /// The client and the lock duration of the next leases.
+    next: Option<(ClientKey, Option<Duration>)>,
+}
+
+/// A lease that travels with acknowledgements.
+pub(super) struct NextLease {
+    pub(super) client: ClientKey,
+    pub(super) most: usize,
+    pub(super) lock: Option<Duration>,
 }
 
 struct Acks {
     topic: Arc<TopicInfo>,
     holder: Holder,
     acks: Vec<(Receipt, AcknowledgeType)>,
+    /// How many messages the worker leases next.
+    most: usize,
 }
 
 impl Part for Lease {
@@ -87,7 +99,7 @@ impl Part for Lease {
     }
 
     fn call<'a>(
-        gateway: &'a Gateway,
+        gateway: &'a Arc<Gateway>,
         key: &'a Self::Key,
         parts: Vec<Self>,
     ) -> BoxFuture<'a, Vec<Option<Round>>> {
@@ -144,15 +156,16 @@ fn split(round: Round, wanted: impl Iterator<Item = usize>) -> Vec<Option<Round>
 
 impl Part for Acks {
     type Key = AcksKey;
-    /// `None` if the leader has refused all of this holder, perhaps because of another worker's.
-    type Outcome = Option<Result<Answer, Failed>>;
+    /// No answer if the leader has refused all of this holder, perhaps because of another worker's. No round unless the
+    /// acknowledgements are taken, and the others have left a message or the queue is empty.
+    type Outcome = (Option<Result<Answer, Failed>>, Option<Round>);
     /// An acknowledgement that waits for an earlier call misses the leader's next commit. With workers on three brokers
     /// and a sync of 2 ms, a single call in flight would cost two fifths of the rate.
     const IN_FLIGHT: usize = 8;
     const GATHERS: bool = true;
 
     fn size(&self) -> usize {
-        self.acks.len()
+        self.acks.len().max(self.most)
     }
 
     fn room(_: &Gateway, _: &Self::Key) -> usize {
@@ -160,7 +173,7 @@ impl Part for Acks {
     }
 
     fn call<'a>(
-        gateway: &'a Gateway,
+        gateway: &'a Arc<Gateway>,
         key: &'a Self::Key,
         parts: Vec<Self>,
     ) -> BoxFuture<'a, Vec<Self::Outcome>> {
@@ -174,7 +187,17 @@ impl Part for Acks {
 
             let holders = all.chunk_by(|(one, _), (next, _)| one.holder == next.holder);
             let holders: Vec<_> = holders.map(|acks| (acks[0].0.holder, acks)).collect();
-            let answers = gateway.send_acks(&parts[0].topic, &key.consumer, &holders, &key.remarks).await;
+            let queue = Queue { topic: &parts[parts.len() - 1].topic, consumer: &key.consumer };
+            let (answers, round) = match key.next.clone() {
+                Some((client, lock)) => {
+                    let most = parts.iter().map(|part| part.most).sum();
+                    gateway.step(queue, &holders, &key.remarks, NextLease { client, most, lock }).await
+                }
+                None => (gateway.send_acks(queue.topic, queue.consumer, &holders, &key.remarks).await, None),
+            };
+
+            let rounds = round.map(|round| split(round, parts.iter().map(|part| part.most)));
+            let mut rounds = rounds.into_iter().flatten();
             let answers: BTreeMap<_, _> = holders.iter().map(|(holder, _)| holder).zip(answers).collect();
 
             let is_alone = |holder| parts.iter().filter(|part| part.holder == holder).nth(1).is_none();
@@ -183,8 +206,14 @@ impl Part for Acks {
                 let is_refused = matches!(answer, Ok(Answer::LockLost) | Err(Failed::Refused(_)));
                 (!is_refused || is_alone(part.holder)).then(|| answer.clone())
             };
-            parts.iter().map(outcome).collect()
+            parts.iter().map(|part| (outcome(part), rounds.next().flatten())).collect()
         })
+    }
+
+    fn unclaimed(gateway: &Arc<Gateway>, key: &AcksKey, (_, round): Self::Outcome) {
+        if let Some(Round { acquired: Acquired { jobs, unused, .. }, .. }) = round {
+            give_back(gateway, (key.topic, &key.consumer), &jobs, unused);
+        }
     }
 }
 
@@ -226,34 +255,40 @@ impl Leases {
         round.unwrap_or_else(|| Round { failed: failed(), ..Round::default() })
     }
 
-    /// Sends a batch, together with others for the same partition and with the same remarks.
+    /// Sends a batch, together with others for the same partition and with the same remarks. Returns the round of
+    /// `next` only if the batch is taken.
     pub(super) async fn send_shared(
         &self,
         topic: &Arc<TopicInfo>,
         consumer: &str,
         batch: &AckBatch,
         remarks: &Remarks,
-    ) -> Result<Answer, Failed> {
+        next: Option<NextLease>,
+    ) -> (Result<Answer, Failed>, Option<Round>) {
         let holder = batch.holder;
+        let most = next.as_ref().map_or(0, |next| next.most);
         let key = AcksKey {
             topic: topic.id,
             consumer: consumer.to_owned(),
             partition: holder.partition,
             term: holder.term,
             remarks: remarks.clone(),
+            next: next.map(|next| (next.client, next.lock)),
         };
-        let acks = Acks { topic: topic.clone(), holder, acks: batch.acks.clone() };
+        let acks = Acks { topic: topic.clone(), holder, acks: batch.acks.clone(), most };
 
-        let answer = match self.acks.run(self, key, acks).await {
+        let own_line: Option<Arc<Coalescer<Acks>>> = (most > SHARED_MESSAGES).then(Arc::default);
+        let (answer, round) = match own_line.as_ref().unwrap_or(&self.acks).run(self, key, acks).await {
             // The box keeps this rare call out of the future of every request.
-            Some(None) => {
-                Box::pin(self.send_acks(topic, consumer, &[(holder, &batch.acks)], remarks)).await.pop()
-            }
-            shared => shared.flatten(),
+            Some((None, _)) => (
+                Box::pin(self.send_acks(topic, consumer, &[(holder, &batch.acks)], remarks)).await.pop(),
+                None,
+            ),
+            shared => shared.unwrap_or_default(),
         };
-        answer.unwrap_or_else(|| {
-            Err(Failed::Unknown("the request that carried the acknowledgement failed".to_owned()))
-        })
+
+        let lost = || Err(Failed::Unknown("the request that carried the acknowledgement failed".to_owned()));
+        (answer.unwrap_or_else(lost), round)
     }
 }
 

@@ -7,10 +7,12 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use broker_core::service::TopicInfo;
 use broker_core::service::share::LONGEST_LOCK;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::acknowledgements::Outcomes;
+use super::acquiring::Round;
 use super::coalescing::Leases;
 use super::leased::Leased;
 use super::taking::{LeaseRequest, Taken};
@@ -53,7 +55,7 @@ pub(crate) async fn lease(
         lock: lock(&query)?,
         with_followers: false,
     };
-    take(&gateway, &principal, wanted, None).await
+    take(&gateway, &principal, wanted, None, None).await
 }
 
 /// Leases from the first of several queues that has a job.
@@ -108,14 +110,16 @@ fn without_messages(results: Option<&Outcomes>) -> Response {
     with_json(StatusCode::OK, leased.complete(leased.within(leased.usual_length())).into())
 }
 
-/// Waits for messages, and returns the response. `results` are those of the acknowledgements in the same request.
+/// Waits for messages, and returns the response. `results` are those of the acknowledgements in the same request,
+/// and `visited` is the lease that has travelled with them.
 pub(super) async fn take(
     gateway: &Leases,
     principal: &Principal,
     wanted: LeaseRequest<'_>,
     results: Option<&Outcomes>,
+    visited: Option<(Arc<TopicInfo>, Round)>,
 ) -> Result<Response, HttpError> {
-    match gateway.take(principal, wanted).await? {
+    match gateway.take_after(principal, wanted, visited).await? {
         Some(taken) => respond(gateway, principal, wanted, taken, results, false).await,
         None => Ok(without_messages(results)),
     }

@@ -126,9 +126,9 @@ mod tests {
             "partition": 2, "offset": 7, "timestamp_ms": 1000, "key": "1234", "value": "56789",
             "receipt": RECEIPT, "deliveries": 3, "id": "2:7", "identity": "mail:2:7:1000:cbf43926",
         });
-        assert_eq!(
-            serde_json::from_str::<serde_json::Value>(&text(&full)).expect("JSON"),
-            serde_json::json!({"queue": "mail", "results": {RECEIPT: "done"}, "messages": [message, message], "lock_ms": 5})
-        );
+        let expected = serde_json::json!({
+            "queue": "mail", "results": {RECEIPT: "done"}, "messages": [message, message], "lock_ms": 5,
+        });
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&text(&full)).expect("JSON"), expected);
     }
 }

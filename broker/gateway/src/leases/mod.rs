@@ -10,7 +10,8 @@
 //! - `acquiring`: takes locks from the leaders. `acquired` picks their messages from the batches.
 //! - `waiting`: waits for a message without taking a lock.
 //! - `settling`: sends acknowledgements to the leaders. `acknowledgements` keeps their outcomes.
-//! - `coalescing`: lets workers share the requests of both.
+//! - `stepping`: acknowledges and takes locks with one request.
+//! - `coalescing`: lets workers share these requests.
 
 mod acknowledgements;
 pub(super) mod acks;
@@ -22,6 +23,7 @@ mod leased;
 mod receipt;
 mod registering;
 mod settling;
+mod stepping;
 mod taking;
 mod waiting;
 

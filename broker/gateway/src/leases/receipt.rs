@@ -4,6 +4,7 @@
 use std::fmt;
 
 use data_encoding::HEXLOWER;
+use kafka_protocol::protocol::StrBytes;
 use manager_metadata::TopicId;
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -18,6 +19,11 @@ pub(super) struct Holder {
     pub(super) partition: i32,
     pub(super) term: i32,
     pub(super) owner: Uuid,
+}
+
+/// What a leader calls the owner of a lock.
+pub(super) fn name_of(owner: Uuid) -> StrBytes {
+    broker_client::text(owner.simple().encode_lower(&mut Uuid::encode_buffer()))
 }
 
 /// Names one lock.

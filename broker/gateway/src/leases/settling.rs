@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_client::text;
-use broker_core::protocol::extensions::{LEASE_EPOCH, LOCK_OWNER};
+use broker_core::protocol::extensions::{LEASE_EPOCH, LOCK_OWNER, Tags};
 use broker_core::service::TopicInfo;
 use broker_core::service::share::{NO_SESSION, Remarks};
 use futures_util::{StreamExt, stream};
@@ -16,8 +16,9 @@ use kafka_protocol::messages::share_acknowledge_response::PartitionData;
 use tokio::time::{Instant, sleep};
 
 use super::acknowledgements::{AckBatch, AcknowledgeType, Acknowledgements, Answer, Outcome, Outcomes};
-use super::coalescing::Leases;
-use super::receipt::{Holder, Receipt};
+use super::acquiring::Round;
+use super::coalescing::{Leases, NextLease};
+use super::receipt::{Holder, Receipt, name_of};
 use super::registering::CATCH_UP_WITHIN;
 use crate::auth::Principal;
 use crate::error::HttpError;
@@ -35,10 +36,25 @@ impl Leases {
     pub async fn acknowledge(
         &self,
         principal: &Principal,
+        queue: (&Arc<TopicInfo>, &str),
+        acks: BTreeMap<Receipt, AcknowledgeType>,
+        remarks: &Remarks,
+    ) -> Result<(Outcomes, Option<HttpError>), HttpError> {
+        let (outcomes, trouble, _) =
+            self.acknowledge_and_lease(principal, queue, acks, remarks, None).await?;
+        Ok((outcomes, trouble))
+    }
+
+    /// The same, and tries to lease with the same request to the leader. There is a round only if all outcomes are
+    /// done. Pass the round on without a wait, because nothing gives its messages back.
+    pub(super) async fn acknowledge_and_lease(
+        &self,
+        principal: &Principal,
         (topic, consumer): (&Arc<TopicInfo>, &str),
         mut acks: BTreeMap<Receipt, AcknowledgeType>,
         remarks: &Remarks,
-    ) -> Result<(Outcomes, Option<HttpError>), HttpError> {
+        next: Option<NextLease>,
+    ) -> Result<(Outcomes, Option<HttpError>, Option<Round>), HttpError> {
         self.check_reader(principal, &topic.name, consumer)?;
         self.check_registered(topic, consumer).await?;
 
@@ -54,10 +70,22 @@ impl Leases {
         for receipt in &foreign {
             acks.remove(receipt);
         }
-        let (mut outcomes, trouble) = self.settle(&topic, consumer, acks, remarks).await;
-        outcomes.extend(foreign.into_iter().map(|receipt| (receipt, Outcome::Lost)));
 
-        Ok((outcomes, trouble))
+        let deadline = Instant::now() + RETRY_TIMEOUT;
+        let mut acks = Acknowledgements::new(acks);
+        let mut round = None;
+        if next.is_some()
+            && foreign.is_empty()
+            && let Some(batch) = acks.take_only()
+        {
+            let (answer, leased) = self.send_shared(&topic, consumer, &batch, remarks, next).await;
+            acks.answered(batch, answer);
+            round = leased;
+        }
+
+        let (mut outcomes, trouble) = self.send_until(deadline, &topic, consumer, acks, remarks).await;
+        outcomes.extend(foreign.into_iter().map(|receipt| (receipt, Outcome::Lost)));
+        Ok((outcomes, trouble, round))
     }
 
     /// Returns the outcome of each acknowledgement, and the last reason why one has failed.
@@ -68,11 +96,22 @@ impl Leases {
         acks: BTreeMap<Receipt, AcknowledgeType>,
         remarks: &Remarks,
     ) -> (Outcomes, Option<HttpError>) {
-        let (mut acks, deadline) = (Acknowledgements::new(acks), Instant::now() + RETRY_TIMEOUT);
+        self.send_until(Instant::now() + RETRY_TIMEOUT, topic, consumer, Acknowledgements::new(acks), remarks)
+            .await
+    }
+
+    async fn send_until(
+        &self,
+        deadline: Instant,
+        topic: &Arc<TopicInfo>,
+        consumer: &str,
+        mut acks: Acknowledgements,
+        remarks: &Remarks,
+    ) -> (Outcomes, Option<HttpError>) {
         while Instant::now() < deadline {
             let attempt = |batch: AckBatch| async move {
                 let answer = if Instant::now() < deadline {
-                    self.send_shared(topic, consumer, &batch, remarks).await
+                    self.send_shared(topic, consumer, &batch, remarks, None).await.0
                 } else {
                     Err(Failed::Again("the leaders did not respond in time".to_owned()))
                 };
@@ -113,18 +152,20 @@ impl Gateway {
         remarks: &Remarks,
     ) -> Vec<Result<Answer, Failed>> {
         let Some((first, _)) = holders.first() else { return Vec::new() };
-        let entries = holders.iter().map(|of_holder| entry(*of_holder, *first, remarks));
+        let entries = holders.iter().map(|of_holder| entry(*of_holder, remarks));
         let acknowledged =
             AcknowledgeTopic::default().with_topic_id(topic.id.as_uuid()).with_partitions(entries.collect());
         let request = ShareAcknowledgeRequest::default()
             .with_group_id(Some(text(consumer).into()))
-            .with_member_id(Some(text(&first.owner.simple().to_string())))
+            .with_member_id(Some(name_of(first.owner)))
             .with_share_session_epoch(NO_SESSION)
             .with_topics(vec![acknowledged]);
 
         let failed = match self.share_acknowledge(&topic.name, first.partition, &request).await {
-            Ok(results) if results.len() == holders.len() => return results.iter().map(answer).collect(),
-            Ok(_) => Failed::Unknown("the leader's response is incomplete".to_owned()),
+            Ok(results) if results.len() == holders.len() => {
+                return results.iter().map(|it| answer(it.error_code, it.error_message.as_deref())).collect();
+            }
+            Ok(_) => incomplete(),
             Err(failed) => failed,
         };
         vec![Err(failed); holders.len()]
@@ -152,34 +193,46 @@ impl Gateway {
     }
 }
 
-/// A holder's entry in a request whose member id names `sender`.
-fn entry((holder, acks): OfHolder<'_>, sender: Holder, remarks: &Remarks) -> AcknowledgePartition {
-    // The leader accepts consecutive offsets fastest as one range.
+fn entry((holder, acks): OfHolder<'_>, remarks: &Remarks) -> AcknowledgePartition {
+    let batches = runs(acks).map(|(first, last, ack_type)| {
+        AcknowledgementBatch::default()
+            .with_first_offset(first)
+            .with_last_offset(last)
+            .with_acknowledge_types(vec![ack_type])
+    });
+    AcknowledgePartition::default()
+        .with_partition_index(holder.partition)
+        .with_acknowledgement_batches(batches.collect())
+        .with_unknown_tagged_fields(tags(holder, remarks))
+}
+
+/// The first offset, the last offset and the type of each range. The leader accepts consecutive offsets fastest as one.
+pub(super) fn runs(acks: &[(Receipt, AcknowledgeType)]) -> impl Iterator<Item = (i64, i64, i8)> {
     let runs = acks.chunk_by(|(one, one_type), (next, next_type)| {
         [*one_type, *next_type] == [AcknowledgeType::Accept; 2]
             && one.offset.checked_add(1) == Some(next.offset)
     });
-    let ranges = runs.map(|run| {
-        AcknowledgementBatch::default()
-            .with_first_offset(run[0].0.offset)
-            .with_last_offset(run[run.len() - 1].0.offset)
-            .with_acknowledge_types(vec![run[0].1 as i8])
-    });
-
-    let epoch = LEASE_EPOCH.request(&holder.term);
-    let owner = (holder != sender).then(|| LOCK_OWNER.request(&holder.owner.simple().to_string().into()));
-    AcknowledgePartition::default()
-        .with_partition_index(holder.partition)
-        .with_acknowledgement_batches(ranges.collect())
-        .with_unknown_tagged_fields(remarks.tags().chain([epoch]).chain(owner).collect())
+    runs.map(|run| (run[0].0.offset, run[run.len() - 1].0.offset, run[0].1 as i8))
 }
 
-fn answer(result: &PartitionData) -> Result<Answer, Failed> {
-    match ResponseError::try_from_code(result.error_code) {
+/// The tagged fields of a holder's entry.
+pub(super) fn tags(holder: Holder, remarks: &Remarks) -> Tags {
+    let mut tags = Tags::new();
+    tags.extend(remarks.tags());
+    tags.extend([LEASE_EPOCH.request(&holder.term), LOCK_OWNER.request(&name_of(holder.owner).into_bytes())]);
+    tags
+}
+
+/// What the error code of a holder's entry means.
+pub(super) fn answer(code: i16, message: Option<&str>) -> Result<Answer, Failed> {
+    match ResponseError::try_from_code(code) {
         Some(ResponseError::InvalidRecordState) => Ok(Answer::LockLost),
         // It may have lost the leadership while the acknowledgement was being replicated.
         Some(error @ ResponseError::NotLeaderOrFollower) => Err(Failed::Unknown(error.to_string())),
-        _ => Failed::from_code(result.error_code, result.error_message.as_deref())
-            .map_or(Ok(Answer::Taken), Err),
+        _ => Failed::from_code(code, message).map_or(Ok(Answer::Taken), Err),
     }
+}
+
+pub(super) fn incomplete() -> Failed {
+    Failed::Unknown("the leader's response is incomplete".to_owned())
 }

@@ -60,6 +60,14 @@ pub struct Taken {
     unused: BTreeMap<Receipt, AcknowledgeType>,
 }
 
+impl Gateway {
+    /// How many messages a worker may get within its group's limit.
+    pub(super) fn most_of(&self, wanted: LeaseRequest<'_>) -> usize {
+        let group_limit = self.backend.max_fetch_records(wanted.consumer);
+        group_limit.map_or(wanted.most, |limit| wanted.most.min(limit as usize))
+    }
+}
+
 impl Leases {
     /// Locks messages. `None` if no message has become available in time, or if the broker stops first.
     ///
@@ -70,32 +78,47 @@ impl Leases {
         principal: &Principal,
         wanted: LeaseRequest<'_>,
     ) -> Result<Option<Taken>, HttpError> {
-        let LeaseRequest { topic: name, consumer, lock, with_followers, .. } = wanted;
-        let group_limit = self.backend.max_fetch_records(consumer);
-        let most = group_limit.map_or(wanted.most, |limit| wanted.most.min(limit as usize));
+        self.take_after(principal, wanted, None).await
+    }
 
+    /// The same after a first visit to the leaders of this topic.
+    pub(super) async fn take_after(
+        &self,
+        principal: &Principal,
+        wanted: LeaseRequest<'_>,
+        mut visited: Option<(Arc<TopicInfo>, Round)>,
+    ) -> Result<Option<Taken>, HttpError> {
+        let LeaseRequest { topic: name, consumer, lock, with_followers, .. } = wanted;
         let client = principal.client();
         let deadline = Instant::now() + wanted.wait;
         let mut retry_until = None;
         let mut place = None;
         loop {
-            // Whatever can make a request wait comes before its locks, and outside of the line.
-            let debt = self.count_read(principal, 0);
-            if !debt.is_zero() || self.unsent.try_acquire(&client, FETCH_BYTES).is_none() {
-                place = None;
-                sleep(debt).await;
-                drop(self.unsent.acquire(&client, FETCH_BYTES).await);
-            }
+            let (topic, begun, round) = if let Some((topic, round)) = visited.take() {
+                (topic, Instant::now(), round)
+            } else {
+                // Whatever can make a request wait comes before its locks, and outside of the line.
+                let debt = self.count_read(principal, 0);
+                if !debt.is_zero() || self.unsent.try_acquire(&client, FETCH_BYTES).is_none() {
+                    place = None;
+                    sleep(debt).await;
+                    drop(self.unsent.acquire(&client, FETCH_BYTES).await);
+                }
 
-            // The rules, the topic or the group may have changed during a wait.
-            self.check_reader(principal, name, consumer)?;
-            let topic = self.topic(name).await?;
-            self.check_registered(&topic, consumer).await?;
-            self.default_to_committed(consumer).await?;
+                // The rules, the topic or the group may have changed during a wait.
+                self.check_reader(principal, name, consumer)?;
+                let topic = self.topic(name).await?;
+                self.check_registered(&topic, consumer).await?;
+                self.default_to_committed(consumer).await?;
 
-            let begun = Instant::now();
-            let Round { acquired, lock_ms, failed, turn } =
-                self.acquire_shared(&client, (&topic, consumer), most, lock, with_followers).await;
+                let begun = Instant::now();
+                let most = self.most_of(wanted);
+                let round =
+                    self.acquire_shared(&client, (&topic, consumer), most, lock, with_followers).await;
+                (topic, begun, round)
+            };
+
+            let Round { acquired, lock_ms, failed, turn } = round;
             let Acquired { jobs, bytes, unused, unreadable } = acquired;
             if !jobs.is_empty() {
                 return Ok(Some(Taken { topic, jobs, turn, lock_ms, bytes, unused }));

@@ -156,8 +156,8 @@ async fn fetch(
     Ok((response, memory))
 }
 
-/// Commits the acknowledgements. An ordered group commits its locks too, so it acquires the next records meanwhile, and one
-/// commit serves both.
+/// Commits the acknowledgements. An ordered group commits its locks too, so it acquires the next records meanwhile,
+/// and one commit serves both.
 async fn acknowledge(
     call: &Call<'_>,
     consumer: &ShareConsumer,
@@ -238,8 +238,8 @@ fn count(call: &Call<'_>, slot: &Slot) -> u64 {
     volume.bytes
 }
 
-/// Lists the partitions that are new in the session, or have records, an error or acknowledgements. The results for named
-/// owners come last.
+/// Lists the partitions that are new in the session, or have records, an error or acknowledgements. The results for
+/// named owners come last.
 fn response(
     call: &Call<'_>,
     consumer: &ShareConsumer,
