@@ -36,6 +36,8 @@ ACCEPTED = {
     "mode=single,podMonitor.enabled=true,podMonitor.loginSecret=login": "port: console",
     "managers.replicas=5": '"105=manager-105.manager"]',
     "brokers.replicas=4": "replicas: 4",
+    "tls.enabled=false,clusterDomain=k.example": ',*.$(NAMESPACE).svc.k.example"',
+    f"{MANAGED},clusterDomain=k.example": '"broker.default.svc.k.example"',
     "brokers.storageClass=fast": 'storageClassName: "fast"',
     "brokers.serviceAccountName=backup": "serviceAccountName: backup",
     "tls.resources.limits.cpu=70m": "cpu: 70m",

@@ -4,6 +4,9 @@
 # brokers.replicas and the section `managers`. The mode cannot change after the installation.
 mode: cluster
 
+# The DNS domain of the Kubernetes cluster. HTTP clients can use the long names, such as broker.dev.svc.cluster.local.
+clusterDomain: cluster.local
+
 image:
   repository: localhost/flotilla
   # Default: the chart's appVersion.

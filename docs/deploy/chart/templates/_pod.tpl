@@ -128,7 +128,7 @@ volumes:
     fieldRef: { fieldPath: metadata.namespace }
 - { name: FLOTILLA_ROLE, value: {{ .single | ternary "both" .role }} }
 {{- if not (or $values.tls.enabled (hasKey $values.settings "allow-host")) }}
-- { name: FLOTILLA_ALLOW_HOST, value: "*.$(NAMESPACE).svc" }
+- { name: FLOTILLA_ALLOW_HOST, value: "*.$(NAMESPACE).svc,*.$(NAMESPACE).svc.{{ $values.clusterDomain }}" }
 {{- end }}
 {{- if eq .role "manager" }}
 - name: FLOTILLA_BROKER_HTTP

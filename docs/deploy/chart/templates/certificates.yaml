@@ -4,6 +4,7 @@
 {{- range $role, $ids := include "flotilla.ids" . | fromYaml }}
 {{- range $index, $id := $ids }}
 {{- $names := list (printf "node-%s.flotilla.internal" $id) "localhost" $role (printf "%s.%s" $role $domain) }}
+{{- $names = printf "%s.%s.%s" $role $domain $.Values.clusterDomain | append $names }}
 {{- $addresses := list "127.0.0.1" }}
 
 {{- if eq $role "broker" }}

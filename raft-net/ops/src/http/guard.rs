@@ -2,7 +2,7 @@
 //!
 //! Such a page can send simple requests to any address, and names it in `Origin` or `Sec-Fetch-Site`. Or it lets its own
 //! host name point to this broker (DNS rebinding). Then `Host` has that name, which contains a dot. So a name with a dot is
-//! accepted only if the node's certificate has it, or the operator allows it.
+//! accepted only if the node's certificate has it, the operator allows it, or its domain is private.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -17,6 +17,9 @@ use axum::{Extension, Router};
 use raft_net::Certificates;
 
 use crate::input;
+
+/// No name in these domains can be registered, so no foreign page has such a name. Docker uses `host.docker.internal`.
+const PRIVATE_DOMAINS: [&str; 2] = [".internal", ".localhost"];
 
 /// A value of `--allow-host`: a host name, or `*.DOMAIN` for all names in that domain, at any depth.
 ///
@@ -135,7 +138,8 @@ pub fn check_site(headers: &HeaderMap) -> Result<(), String> {
 /// Whether a host, with or without a port, can only be meant for a machine of the user's own network.
 fn is_own(host: &str) -> bool {
     let name = without_port(host);
-    is_ip_address(name) || (!name.is_empty() && !name.contains(['.', ':', '[', '?']))
+    let is_private = || PRIVATE_DOMAINS.iter().any(|domain| dns_name(host).ends_with(domain));
+    is_ip_address(name) || (!name.is_empty() && !name.contains(['.', ':', '[', '?'])) || is_private()
 }
 
 fn is_ip_address(name: &str) -> bool {
@@ -187,6 +191,16 @@ mod tests {
             assert!(is_refused(&[("host", host)]), "{host}");
         }
         assert!(is_refused(&[]));
+    }
+
+    #[test]
+    fn a_private_domain_must_end_the_name() {
+        for host in ["host.docker.internal:8001", "Sqs.Localhost."] {
+            assert!(!is_refused(&[("host", host)]), "{host}");
+        }
+        for host in ["a.internal.example", "a.xinternal", "localhost.example"] {
+            assert!(is_refused(&[("host", host)]), "{host}");
+        }
     }
 
     #[test]
