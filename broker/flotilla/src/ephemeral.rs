@@ -43,9 +43,9 @@ pub(crate) fn run(
     };
 
     settings.broker.log_level = settings.broker.log_level.or(default_log_level());
+    settings.is_ephemeral = true;
 
     let mut plan = Plan::new(settings)?;
-    plan.is_ephemeral = true;
     plan.topics = topics;
     if let Some((_, wal)) = &mut plan.broker {
         wal.journal_bytes = JOURNAL_BYTES;

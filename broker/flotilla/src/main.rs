@@ -8,6 +8,7 @@
 //! | [`settings`] | each setting of a server once, as its flag, its variable and its key in the config file |
 //! | [`layers`] | file, environment and flags, in this order |
 //! | [`kafka_variables`] | the variables of Kafka's container images, as an optional lowest layer |
+//! | [`elasticmq`] | the queues and the port in a config file of ElasticMQ |
 //! | [`plan`] | the nodes that the settings describe, with all derived defaults |
 //! | [`serve`], [`reload`] | runs them, and reads the settings again at SIGHUP |
 //! | [`ephemeral`] | free ports and a temporary directory, for the node of a test |
@@ -16,6 +17,7 @@
 #![forbid(unsafe_code)]
 
 mod data_marker;
+mod elasticmq;
 mod ephemeral;
 mod file;
 mod kafka_variables;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use broker::cli::ServeArgs;
 use broker::dev::InitialTopic;
+use broker_gateway_sqs::InitialQueues;
 use broker_server::{DEFAULT_REPLICAS, Exposure};
 use flotilla_ops::flags::data_dir::{self, BROKER, MANAGER};
 use flotilla_ops::http::guard::AllowedHost;
@@ -21,6 +22,7 @@ use raft_core::NodeId;
 use raft_net::security::AUTHORITY_KEY_FILE;
 use raft_net::{Founders, HostPort};
 
+use crate::elasticmq::ElasticMq;
 use crate::listeners::Described;
 use crate::settings::{Listen, Role, Settings};
 
@@ -46,6 +48,7 @@ pub(crate) struct Plan {
     /// Whether the process ends with the test that has started it.
     pub(crate) is_ephemeral: bool,
     pub(crate) topics: Vec<InitialTopic>,
+    pub(crate) queues: InitialQueues,
 }
 
 /// The names and addresses of this machine.
@@ -110,8 +113,9 @@ impl Plan {
             log,
             machine,
             managers,
-            is_ephemeral: false,
+            is_ephemeral: settings.is_ephemeral,
             topics: Vec::new(),
+            queues: InitialQueues::default(),
         };
         if role != Role::Manager {
             let local_manager = (role == Role::Both).then(|| (manager_id, from_here(manager_listen)));
@@ -163,6 +167,26 @@ impl Plan {
         settings.broker.schemas.load()?;
         let mut options = settings.broker.clone();
         options.allow_host.clone_from(&self.allowed_hosts);
+
+        let is_emulator = settings.is_ephemeral || settings.kafka_variables;
+        let mut queues: Vec<_> = settings.queues.iter().flat_map(|list| list.queues.clone()).collect();
+        let mut second_http_port = None;
+        if let Some(file) = &settings.elasticmq_conf {
+            let read = ElasticMq::read(file)?;
+            if !read.ignored.is_empty() {
+                note!(
+                    "Warning: these keys of {} have no effect: {}",
+                    file.display(),
+                    read.ignored.join(", ")
+                );
+            }
+            queues.extend(read.queues);
+            options.allow_host.extend(read.host);
+            // Tests that run side by side cannot share a port.
+            second_http_port = Some(read.port).filter(|_| !settings.is_ephemeral);
+        }
+        self.queues = InitialQueues::new(&queues, is_emulator)?;
+
         let args = ServeArgs {
             id: settings.id,
             listen,
@@ -187,6 +211,8 @@ impl Plan {
             cluster_configs: settings.cluster_configs.clone(),
             is_manager_on_network,
             replaces_kafka_image: settings.kafka_variables,
+            second_http_port,
+            is_emulator,
             options,
         };
         args.options.tokens.load(&args.data)?;

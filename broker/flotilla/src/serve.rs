@@ -99,7 +99,7 @@ async fn serve(
 
         let dir = args.data.clone();
         let started = broker.insert(broker_node::start(args, wal).await?);
-        started.set_preparing(!plan.topics.is_empty());
+        started.set_preparing(!plan.topics.is_empty() || !plan.queues.is_empty());
         broker_watch = Some(DirectoryWatch::start(&dir)?);
     }
     if let Some(marker) = &marker {
@@ -121,6 +121,7 @@ async fn serve(
         };
         let ready = async {
             if running.serving().await.is_ok() {
+                running.create_queues(&plan.queues).await.map_err(Failure::new)?;
                 for topic in &plan.topics {
                     topic.create(running).await.map_err(Failure::new)?;
                 }

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use broker::cli::BrokerOptions;
+use broker_gateway_sqs::QueueList;
 use clap::{Args, ValueEnum};
 use flotilla_ops::flags::data_dir;
 use flotilla_ops::flags::trust::TrustArgs;
@@ -90,6 +91,15 @@ pub(crate) struct Settings {
     /// applications that create their topics with three replicas.
     #[arg(long)]
     pub(crate) accept_any_replicas: bool,
+    /// Create these queues of SQS before the node is ready, such as failed,mail:DelaySeconds=5:DeadLetterQueue=failed.
+    /// The flag may be repeated, also as --queue. A name that ends in .fifo makes a FIFO queue. A queue that exists
+    /// gets the attributes.
+    #[arg(long, visible_alias = "queue", value_name = "NAME[:ATTRIBUTE=VALUE]")]
+    pub(crate) queues: Vec<QueueList>,
+    /// Also create the queues of this config file of ElasticMQ, and serve SQS on the file's port too, by default 9324.
+    /// Default: /opt/elasticmq.conf in the development image, if that file exists.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) elasticmq_conf: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) broker: BrokerOptions,
     /// How long a broker may be down before its replicas are reassigned to other brokers, in seconds or with a unit, such
@@ -116,13 +126,16 @@ pub(crate) struct Settings {
     #[arg(long)]
     pub(crate) moved: bool,
     /// Behave like a container image of Kafka: read KAFKA_* and KAFKA_CFG_* variables, listen for Kafka clients on all
-    /// interfaces, and store data in Kafka's directory. All other settings take precedence. The development image turns
-    /// this setting on.
+    /// interfaces, and store data in Kafka's directory. All other settings take precedence. SQS's policies and
+    /// encryption attributes are accepted without effect. The development image turns this setting on.
     #[arg(long)]
     pub(crate) kafka_variables: bool,
     /// These are keys and variables, but no flags.
     #[arg(skip)]
     pub(crate) cluster_configs: ConfigValues,
+    /// Whether the process ends with the test that has started it.
+    #[arg(skip)]
+    pub(crate) is_ephemeral: bool,
 }
 
 /// An address to listen on.

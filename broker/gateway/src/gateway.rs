@@ -59,6 +59,8 @@ pub struct Gateway {
     pub display: Client,
     /// The queues, through `client`.
     pub queues: Queues,
+    /// Whether the broker stands in for SQS in tests. It then accepts policies and encryption without effect.
+    pub is_emulator: bool,
     /// Whether the Kafka ports are encrypted. Then the client has the rights of a node.
     pub(crate) is_encrypted: bool,
     /// This broker's Kafka port, which keeps the quotas.
@@ -130,6 +132,7 @@ impl Gateway {
             queues: Queues::new(once.with_retry(RETRY)),
             display: once.with_timeout(DISPLAY_TIMEOUT).with_stale_offsets(),
             once,
+            is_emulator: false,
             is_encrypted,
             auth: HttpAuth::new(port.authenticator()),
             port,

@@ -12,6 +12,7 @@ use axum::Router;
 use broker_core::partition::MAX_STEP_BYTES;
 use broker_gateway::{Gateway, Leases};
 use broker_gateway_admin::GroupMonitor;
+use broker_gateway_sqs::{EMULATOR_HOSTS, Endpoint, InitialQueues};
 use broker_kafka::Port;
 use broker_kafka::listener::Listener;
 use flotilla_ops::http::HttpServer;
@@ -85,6 +86,7 @@ pub struct Broker {
     /// The server for [`BrokerConfig::http`] comes first.
     http: Vec<HttpServer>,
     gateway: Arc<Gateway>,
+    sqs: Arc<Endpoint>,
     stop_begun: OnceLock<Instant>,
     stopping: CancellationToken,
     /// The task that serves Kafka clients. Ends after `stopping` is cancelled.
@@ -137,7 +139,7 @@ impl Broker {
         let (serving_sender, is_serving) = watch::channel(false);
         let is_preparing = watch::Sender::new(false);
         let port = Port::with_authenticator(capacity.kafka(), backend.clone(), config.authenticator());
-        let gateway = Gateway::new(
+        let mut gateway = Gateway::new(
             backend.clone(),
             config.id,
             kafka,
@@ -146,6 +148,12 @@ impl Broker {
             is_serving.clone(),
             capacity.http(),
         );
+        gateway.is_emulator = config.is_emulator;
+        if config.is_emulator {
+            config
+                .allowed_hosts
+                .extend(EMULATOR_HOSTS.iter().filter_map(|host| host.parse::<AllowedHost>().ok()));
+        }
         let gateway = Arc::new(gateway.with_schemas(config.schemas));
         let reporter = config_file::Reporter {
             managers: client.clone(),
@@ -160,7 +168,7 @@ impl Broker {
             Arc::new(Cleaner::new(client.clone(), registry.clone()).with_map_keys(capacity.cleaner_keys()));
         cleaner.set_rate(config.cleaner_rate);
         let leases = Arc::new(Leases::new(gateway.clone()));
-        let sqs = Arc::new(broker_gateway_sqs::Endpoint::new(leases.clone()));
+        let sqs = Arc::new(Endpoint::new(leases.clone(), is_preparing.subscribe()));
         let monitor = Monitor {
             capacity,
             cleaner: cleaner.clone(),
@@ -176,7 +184,7 @@ impl Broker {
         let probes = health::routes(monitor.clone());
         let own_gateway = gateway.clone();
         let admin = broker_gateway_admin::routes(gateway.clone());
-        let routes = sqs.in_front_of(broker_gateway::routes(leases, admin, probes));
+        let routes = sqs.clone().in_front_of(broker_gateway::routes(leases, admin, probes));
         let serving_http = serve_http(http_addresses, &gateway, routes, certificates, config.allowed_hosts);
         let http = match serving_http.await {
             Ok(http) => http,
@@ -267,6 +275,7 @@ impl Broker {
             config_file,
             http,
             gateway: own_gateway,
+            sqs,
             stop_begun: OnceLock::new(),
             stopping,
             serving,
@@ -337,9 +346,17 @@ impl Broker {
         }
     }
 
-    /// While this is true, `/healthz` fails, so that clients wait for the topics that the program creates at its start.
+    /// While this is true, `/healthz` fails, so that clients wait for the topics and queues that the program creates.
     pub fn set_preparing(&self, is_preparing: bool) {
         self.is_preparing.send_replace(is_preparing);
+    }
+
+    /// Creates these queues, or gives them their attributes if they exist. Waits while the cluster cannot do that.
+    ///
+    /// # Errors
+    /// A message that contains the queue's name.
+    pub async fn create_queues(&self, queues: &InitialQueues) -> Result<(), String> {
+        self.sqs.create_queues(queues).await
     }
 
     /// Waits until the managers refuse this broker: at its start, or when it hears that its disk was replaced.

@@ -66,6 +66,10 @@ pub struct BrokerConfig {
     pub exposure: Exposure,
     /// Whether the HTTP API also listens on 127.0.0.1, for a health check. `http` must then be another interface.
     pub has_loopback_http: bool,
+    /// A further port for the HTTP API, on the interface of `http`.
+    pub second_http_port: Option<u16>,
+    /// Whether the broker stands in for SQS in tests. It then accepts policies and encryption without effect.
+    pub is_emulator: bool,
     /// The HTTP API also accepts requests for these host names.
     pub allowed_hosts: Vec<AllowedHost>,
     /// Sizes its pools.
@@ -125,7 +129,15 @@ impl BrokerConfig {
     /// The addresses on which the broker serves HTTP.
     pub(super) fn http_addresses(&self) -> Vec<SocketAddr> {
         let on_loopback = |http: SocketAddr| SocketAddr::new(Ipv4Addr::LOCALHOST.into(), http.port());
-        self.http.into_iter().chain(self.http.filter(|_| self.has_loopback_http).map(on_loopback)).collect()
+        let on_second_port = |http: SocketAddr| {
+            self.second_http_port
+                .filter(|port| *port != http.port())
+                .map(|port| SocketAddr::new(http.ip(), port))
+        };
+
+        let first =
+            self.http.into_iter().chain(self.http.filter(|_| self.has_loopback_http).map(on_loopback));
+        first.clone().chain(first.filter_map(on_second_port)).collect()
     }
 
     /// What DescribeConfigs says about a broker that has these listeners.

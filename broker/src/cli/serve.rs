@@ -154,6 +154,8 @@ fn config(
         tokens,
         exposure,
         has_loopback_http,
+        second_http_port: args.second_http_port,
+        is_emulator: args.is_emulator,
         allowed_hosts: options.allow_host,
         memory: Memory::chosen(options.memory),
         io_threads: options.io_threads.map_or_else(default_io_threads, usize::from),

@@ -124,6 +124,8 @@ impl DevConfig {
             tokens: None,
             exposure: Exposure::default(),
             has_loopback_http: false,
+            second_http_port: None,
+            is_emulator: false,
             allowed_hosts: Vec::new(),
             memory: Memory::detect(),
             io_threads: 0,

@@ -5,6 +5,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 
+use broker_gateway_sqs::InitialQueues;
 use broker_schemas::Registry;
 use broker_server::{BackupConfig, Broker, BrokerConfig};
 use flotilla_ops::http::guard::AllowedHost;
@@ -25,6 +26,8 @@ pub(crate) struct NodeOptions {
     pub(crate) backup: Option<BackupConfig>,
     pub(crate) schemas: Option<Arc<Registry>>,
     pub(crate) topics: Vec<InitialTopic>,
+    pub(crate) queues: InitialQueues,
+    pub(crate) is_emulator: bool,
     pub(crate) journal_bytes: Option<u64>,
 }
 
@@ -44,6 +47,7 @@ pub(crate) async fn run(config: &DevConfig, id: NodeId, options: NodeOptions) ->
     // A broker has no use for the control, but as long as it exists, `asked` stays open.
     let (control, asked) = DevControl::new();
     let topics = options.topics.clone();
+    let queues = options.queues.clone();
     let node = match role {
         Role::Broker => Node::Broker(start_broker(config, position, options).await?),
         Role::Manager => {
@@ -54,7 +58,7 @@ pub(crate) async fn run(config: &DevConfig, id: NodeId, options: NodeOptions) ->
     };
     let _ = reports.try_send(Report::Listening);
 
-    let ended = Supervised { config, node: &node, reports, topics }.serve(orders, asked, stop).await;
+    let ended = Supervised { config, node: &node, reports, topics, queues }.serve(orders, asked, stop).await;
     match node {
         Node::Broker(broker) if ended.is_ok() => {
             return broker.back_up_and_stop().await.map_err(|why| DevError::Ended(why.to_string()));
@@ -69,9 +73,9 @@ pub(crate) async fn run(config: &DevConfig, id: NodeId, options: NodeOptions) ->
 pub(super) async fn start_broker(
     config: &DevConfig,
     position: usize,
-    NodeOptions { allowed_hosts, backup, schemas, journal_bytes, .. }: NodeOptions,
+    NodeOptions { allowed_hosts, backup, schemas, is_emulator, journal_bytes, .. }: NodeOptions,
 ) -> Result<Broker, DevError> {
-    let mut config = BrokerConfig { allowed_hosts, backup, schemas, ..config.broker(position)? };
+    let mut config = BrokerConfig { allowed_hosts, backup, schemas, is_emulator, ..config.broker(position)? };
     config.wal.journal_bytes = journal_bytes.unwrap_or(config.wal.journal_bytes);
 
     let id = config.id.as_u64();
@@ -112,6 +116,7 @@ struct Supervised<'a> {
     node: &'a Node,
     reports: mpsc::Sender<Report>,
     topics: Vec<InitialTopic>,
+    queues: InitialQueues,
 }
 
 impl Supervised<'_> {
@@ -169,6 +174,7 @@ impl Supervised<'_> {
         let brokers = self.config.nodes().filter(|(_, role, _)| *role == Role::Broker);
         connected_to(broker.handle(), &brokers.map(|(id, ..)| id).collect::<Vec<_>>()).await;
 
+        broker.create_queues(&self.queues).await.map_err(DevError::Ended)?;
         for topic in &self.topics {
             topic.create(broker).await.map_err(DevError::Ended)?;
         }

@@ -216,6 +216,8 @@ impl Cluster {
         BrokerConfig {
             exposure: Default::default(),
             has_loopback_http: false,
+            second_http_port: None,
+            is_emulator: false,
             id: NodeId::new(id as u64),
             listen: local(ports.brokers[position].peer),
             listeners: vec![ListenerConfig::kafka(local(ports.brokers[position].kafka), None)],

@@ -16,6 +16,8 @@ use broker::cli::ListenerSetting;
 use broker::dev::InitialTopic;
 use manager_metadata::configs::{ConfigDef, cluster};
 
+use crate::elasticmq;
+
 /// Where Compose files mount a volume without setting `log.dirs`.
 const MOUNTED_DIRECTORIES: [&str; 4] =
     ["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs", "/data"];
@@ -130,7 +132,19 @@ impl KafkaVariables {
         translation.settings.insert("id", id);
         translation.settings.insert("data", self.data_directory(mounts));
         translation.settings.extend(self.take("broker.rack").map(|rack| ("rack", rack)));
-        translation.settings.retain(|key, _| !own.contains_key(key));
+        if Path::new(elasticmq::USUAL_FILE).exists() {
+            translation.settings.insert("elasticmq-conf", Variable::default_of(elasticmq::USUAL_FILE));
+        }
+
+        translation.settings.retain(|key, setting| {
+            // A bare port listens on the interface of the port that it replaces.
+            let port =
+                own.get(key).filter(|text| ["http", "kafka"].contains(key) && text.parse::<u16>().is_ok());
+            if let Some((port, (host, _))) = port.zip(setting.value.rsplit_once(':')) {
+                *setting = Variable { name: format!("the port in {key}"), value: format!("{host}:{port}") };
+            }
+            port.is_some() || !own.contains_key(key)
+        });
 
         let mut ignored = Vec::new();
         for (key, variable) in self.unused {

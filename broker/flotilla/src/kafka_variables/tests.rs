@@ -113,6 +113,9 @@ fn the_http_port_listens_where_a_kafka_port_does() {
         ("KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:9", "", "null"),
         ("", "bind = '127.0.0.1'", "null"),
         ("", "http = '127.0.0.1:9'", "127.0.0.1:9"),
+        ("", "http = 4566", "0.0.0.0:4566"),
+        ("KAFKA_LISTENERS=PLAINTEXT://192.0.2.1:9", "http = 4566", "192.0.2.1:4566"),
+        ("KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:9", "http = 4566", "4566"),
     ] {
         assert_eq!(shown(&translated(text, file).unwrap(), "http"), expected, "{text} {file}");
     }

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use crate::call::Call;
 use crate::error::{Code, SqsError};
 use crate::messages;
-use crate::queues::{alter, create, delete, describe, list, tags};
+use crate::queues::{alter, create, delete, describe, list, permissions, tags};
 use crate::wire::Exchange;
 
 /// Runs the action of a request, and returns the body of the response.
@@ -38,10 +38,8 @@ pub(crate) async fn dispatch(call: &Call, exchange: Exchange) -> Result<Vec<u8>,
         "TagQueue" => run(call, exchange, tags::tag_queue).await,
         "UntagQueue" => run(call, exchange, tags::untag_queue).await,
         "ListQueueTags" => run(call, exchange, tags::list_queue_tags).await,
-        "AddPermission" | "RemovePermission" => Err(SqsError::new(
-            Code::UnsupportedOperation,
-            "queues have no policies: grant and revoke rights with `flotilla acl`",
-        )),
+        "AddPermission" => run(call, exchange, permissions::add_permission).await,
+        "RemovePermission" => run(call, exchange, permissions::remove_permission).await,
         "StartMessageMoveTask" | "CancelMessageMoveTask" | "ListMessageMoveTasks" => Err(SqsError::new(
             Code::UnsupportedOperation,
             "move tasks are not supported: send dead letters again with `flotilla queue redrive`",

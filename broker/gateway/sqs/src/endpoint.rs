@@ -7,11 +7,16 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
+use axum::http::Uri;
+use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
+use broker_gateway::auth::Principal;
 use broker_gateway::{Leases, Received};
 use flotilla_ops::http::{allow_slow_transfer, guard};
 use flotilla_ops::metrics::MetricsText;
+use futures_util::future::BoxFuture;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tower_service::Service;
 use uuid::Uuid;
@@ -19,6 +24,7 @@ use uuid::Uuid;
 use crate::call::Call;
 use crate::error::{Code, SqsError};
 use crate::metrics::Metrics;
+use crate::queues::initial::InitialQueues;
 use crate::recognition::Head;
 use crate::wire::{Exchange, MAX_BODY_BYTES, Protocol, Reply, form};
 use crate::{actions, signature};
@@ -27,10 +33,20 @@ use crate::{actions, signature};
 const UNSERVED_RECEIVE: Duration = Duration::from_secs(1);
 /// Celery's workers end if a receive takes 30 seconds.
 const LONGEST_RECEIVE: Duration = Duration::from_secs(28);
+/// How long a request to an emulator waits for the queues of the node's settings.
+const PREPARED_WITHIN: Duration = Duration::from_secs(20);
+
+/// An emulator also accepts the names of Kubernetes's services, and LocalStack's names for the loopback address.
+pub const EMULATOR_HOSTS: [&str; 4] =
+    ["*.svc", "*.cluster.local", "localhost.localstack.cloud", "*.localhost.localstack.cloud"];
+/// Where scripts wait for ElasticMQ and for LocalStack.
+const EMULATOR_PROBES: [&str; 2] = ["/health", "/_localstack/health"];
 
 /// The SQS endpoint of one broker.
 pub struct Endpoint {
     leases: Arc<Leases>,
+    /// Holds true while the node creates the topics and queues of its settings.
+    is_preparing: watch::Receiver<bool>,
     metrics: Metrics,
     /// The id of each request is this one, changed by the request's number. That spares a system call.
     first_id: Uuid,
@@ -39,13 +55,28 @@ pub struct Endpoint {
 
 impl Endpoint {
     /// An endpoint that shares `leases` with the HTTP API.
-    pub fn new(leases: Arc<Leases>) -> Self {
-        Self { leases, metrics: Metrics::default(), first_id: Uuid::new_v4(), requests: AtomicU64::default() }
+    pub fn new(leases: Arc<Leases>, is_preparing: watch::Receiver<bool>) -> Self {
+        Self {
+            leases,
+            is_preparing,
+            metrics: Metrics::default(),
+            first_id: Uuid::new_v4(),
+            requests: AtomicU64::default(),
+        }
     }
 
     /// Routes that answer the requests of SQS, and leave all other requests to `others`.
     pub fn in_front_of(self: Arc<Self>, others: Router) -> Router {
         Router::new().fallback(move |request: Request| self.route(others, request))
+    }
+
+    /// Creates these queues as the node itself, or gives them their attributes if they exist.
+    ///
+    /// # Errors
+    /// A message that contains the queue's name.
+    pub fn create_queues<'a>(&self, queues: &'a InitialQueues) -> BoxFuture<'a, Result<(), String>> {
+        let call = Call::new(self.leases.clone(), Principal::Node, &Request::new(()).into_parts().0, None);
+        Box::pin(async move { queues.create(&call).await })
     }
 
     /// Adds the counts of requests to a page.
@@ -56,6 +87,9 @@ impl Endpoint {
     async fn route(self: Arc<Self>, mut others: Router, request: Request) -> Response {
         let (parts, body) = request.into_parts();
         let (parts, body) = match Head::of(&parts) {
+            Head::Other if self.leases.is_emulator && EMULATOR_PROBES.contains(&parts.uri.path()) => {
+                return Box::pin(probe(others, parts)).await;
+            }
             Head::Other => (parts, body),
             // Without the box, each request for the HTTP API would need the memory of this future.
             head => match Box::pin(self.serve(head, parts, body)).await {
@@ -159,6 +193,12 @@ impl Endpoint {
 
         // Before that, this broker does not know whether clients must authenticate.
         self.leases.ready().await?;
+        // Compose starts an application beside its emulator, unless the file asks for a health check.
+        if self.leases.is_emulator && *self.is_preparing.borrow() {
+            let mut is_preparing = self.is_preparing.clone();
+            let _ =
+                Box::pin(timeout(PREPARED_WITHIN, is_preparing.wait_for(|is_preparing| !is_preparing))).await;
+        }
 
         let principal = signature::authenticate(&self.leases, &parts, &body).await?;
         let _open_request = self.leases.admit(&principal)?;
@@ -170,6 +210,15 @@ impl Endpoint {
         call.release_body();
         Ok(call.gateway.unsent_body(&call.principal, result).await)
     }
+}
+
+/// Answers as `/healthz` does, but with the text for which LocalStack's users search.
+async fn probe(mut others: Router, mut parts: Parts) -> Response {
+    parts.uri = Uri::from_static("/healthz");
+    let Ok(health) = others.call(Request::from_parts(parts, Body::empty())).await;
+
+    let running = ([(CONTENT_TYPE, "application/json")], r#"{"services": {"sqs": "running"}}"#);
+    if health.status().is_success() { running.into_response() } else { health }
 }
 
 fn too_long(action: &str) -> SqsError {
@@ -189,7 +238,6 @@ mod tests {
     use broker_gateway::{Gateway, HttpLimits};
     use broker_kafka::testing::{Commits, FakeBroker, broker};
     use broker_kafka::{Limits, Port};
-    use tokio::sync::watch;
 
     use super::*;
 
@@ -210,7 +258,7 @@ mod tests {
         };
 
         let gateway = Gateway::new(backend, broker(1), kafka, None, port, is_serving, limits);
-        Arc::new(Endpoint::new(Arc::new(Leases::new(Arc::new(gateway)))))
+        Arc::new(Endpoint::new(Arc::new(Leases::new(Arc::new(gateway))), watch::channel(false).1))
     }
 
     /// The status and the body of the response, and how long it took on the paused clock.

@@ -22,6 +22,8 @@ mod recognition;
 mod signature;
 mod wire;
 
-pub use self::endpoint::Endpoint;
+pub use self::endpoint::{EMULATOR_HOSTS, Endpoint};
+pub use self::queues::declared::{DeclaredQueue, QueueList};
+pub use self::queues::initial::InitialQueues;
 #[cfg(any(test, feature = "testing"))]
 pub use self::wire::fuzz;

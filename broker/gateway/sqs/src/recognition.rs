@@ -31,6 +31,8 @@ impl Head {
         let path = parts.uri.path().trim_matches('/');
         let is_own_path = match path.split_once('/') {
             None => path.is_empty(),
+            // ElasticMQ's URLs end in `/queue/NAME`, and LocalStack's can end in `/queue/REGION/ACCOUNT/NAME`.
+            Some(("queue", _)) => true,
             Some((account, name)) => {
                 account.bytes().all(|digit| digit.is_ascii_digit()) && !name.contains('/')
             }
@@ -72,6 +74,8 @@ mod tests {
             ("POST", "/", none, Head::PerhapsForm),
             ("POST", "/000000000000/jobs", none, Head::PerhapsForm),
             ("POST", "/your-account-id/jobs", signed, Head::PerhapsForm),
+            ("POST", "/queue/jobs", none, Head::PerhapsForm),
+            ("GET", "/queue/eu-west-1/000000000000/jobs?Action=PurgeQueue", none, Head::Form),
             ("GET", "/", signed, Head::Other),
             ("GET", "/", target, Head::Other),
             ("PUT", "/?Action=ListQueues", none, Head::Other),

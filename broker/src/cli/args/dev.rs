@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use broker_gateway_sqs::QueueList;
 use clap::builder::RangedI64ValueParser;
 use clap::{Args, Subcommand};
 use flotilla_ops::flags::data_dir;
@@ -90,6 +91,9 @@ pub struct ClusterArgs {
     /// Create this topic at the start, such as users:3:cleanup.policy=compact. May be repeated.
     #[arg(long, value_name = "NAME[:PARTITIONS][:CONFIG=VALUE]")]
     pub topic: Vec<InitialTopic>,
+    /// Create this queue of SQS at the start, such as mail:VisibilityTimeout=60. May be repeated.
+    #[arg(long, value_name = "NAME[:ATTRIBUTE=VALUE]")]
+    pub queue: Vec<QueueList>,
     /// The number of brokers. The default replication factor is 1 with a single broker, and 3 otherwise.
     #[arg(long, value_name = "N", default_value_t = 3,
           value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_BROKERS)))]
@@ -130,7 +134,7 @@ pub struct ClusterArgs {
 }
 
 impl ClusterArgs {
-    /// The flags that every node needs. A node gets its directory, its ports and the topics separately.
+    /// The flags that every node needs. A node gets its directory, its ports, topics and queues separately.
     pub(crate) fn to_flags(&self) -> Vec<OsString> {
         let partitions = format!("--default-partitions={}", self.default_partitions);
         let hosts = self.allow_host.iter().map(|host| format!("--allow-host={}", host.as_str()).into());

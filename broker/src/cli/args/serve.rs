@@ -82,6 +82,12 @@ pub struct ServeArgs {
     /// Whether the broker stands in for a container image of Kafka, whose client ports are open to other containers.
     #[arg(skip)]
     pub replaces_kafka_image: bool,
+    /// See [`BrokerConfig::second_http_port`](broker_server::BrokerConfig::second_http_port).
+    #[arg(skip)]
+    pub second_http_port: Option<u16>,
+    /// See [`BrokerConfig::is_emulator`](broker_server::BrokerConfig::is_emulator).
+    #[arg(skip)]
+    pub is_emulator: bool,
     /// The other flags.
     #[command(flatten)]
     pub options: BrokerOptions,
@@ -91,7 +97,7 @@ pub struct ServeArgs {
 #[derive(Clone, Debug, Args)]
 pub struct BrokerOptions {
     /// Also accept HTTP requests for these host names. A pattern such as *.example.com matches all names in a domain. IP
-    /// addresses, names without a dot and the names in the certificate are always accepted.
+    /// addresses, names without a dot, *.internal, *.localhost and the names in the certificate are always accepted.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub allow_host: Vec<AllowedHost>,
     /// Where to listen for Kafka clients that cannot reach the advertised addresses, such as clients outside a container

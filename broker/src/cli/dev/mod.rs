@@ -9,6 +9,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
 
+use broker_gateway_sqs::InitialQueues;
 use flotilla_ops::process::StopSignals;
 use manager::admin::dev::DevControl;
 use raft_core::NodeId;
@@ -54,11 +55,15 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
 
 /// Reads the files that the flags name.
 fn options(args: &ClusterArgs) -> Result<NodeOptions, Failure> {
+    let queues: Vec<_> = args.queue.iter().flat_map(|list| list.queues.clone()).collect();
+
     Ok(NodeOptions {
         allowed_hosts: args.allow_host.clone(),
         backup: args.bucket.load().map_err(Failure::new)?,
         schemas: args.schemas.load().map_err(Failure::new)?,
         topics: args.topic.clone(),
+        queues: InitialQueues::new(&queues, args.ephemeral).map_err(Failure::new)?,
+        is_emulator: args.ephemeral,
         journal_bytes: args.ephemeral.then_some(fixture::JOURNAL_BYTES),
     })
 }
@@ -134,14 +139,15 @@ fn node_command(
     flags.extend(config.ports.to_list().iter().map(|port| format!("--ports={port}").into()));
     flags.extend(["--directory".into(), config.data.clone().into()]);
 
-    // Only the first process of one broker creates the topics, so that a restart does not bring back a deleted topic.
-    let topics = Cell::new(args.topic.clone());
+    // Only the first process of one broker creates topics and queues, so that a restart does not bring them back.
+    let queues = args.queue.iter().map(|list| format!("--queue={}", list.typed).into());
+    let initial = Cell::new(args.topic.iter().map(InitialTopic::to_flag).chain(queues).collect::<Vec<_>>());
 
     Ok(move |id: NodeId| {
         let mut command = Command::new(&program);
         command.args(["dev", "node", &id.to_string()]).args(&flags);
         if id.as_u64() == FIRST_BROKER {
-            command.args(topics.take().iter().map(InitialTopic::to_flag));
+            command.args(initial.take());
         }
         command
     })

@@ -31,7 +31,8 @@ pub(crate) async fn set_queue_attributes(
     let name = call.queue_name(request.queue_url.as_deref())?;
     call.check(Operation::AlterConfigs, Resource::Topic(name))?;
     let attributes = request.attributes.filter(|attributes| !attributes.is_empty());
-    let mut wanted = Wanted::parse(&attributes.ok_or_else(|| SqsError::missing("Attribute.Name"))?)?;
+    let attributes = attributes.ok_or_else(|| SqsError::missing("Attribute.Name"))?;
+    let mut wanted = Wanted::parse(&attributes, call.gateway.is_emulator)?;
     if !configs::group_changes(&wanted).is_empty() {
         call.check(Operation::AlterConfigs, Resource::Group(name))?;
     }
@@ -78,6 +79,7 @@ pub(super) async fn alter(
 
     let values = changes.group.iter().filter_map(|(config, value)| Some((*config, value.as_deref()?)));
     call.gateway.check_dead_letter_configs(&call.principal, name, values)?;
+    wanted.warn_of_protections();
     call.queues().alter(name, &changes).await.map_err(refusal)
 }
 

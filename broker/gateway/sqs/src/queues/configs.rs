@@ -10,7 +10,8 @@ use manager_metadata::groups::GroupSettings;
 use manager_metadata::{SettingError, TopicSettings};
 
 use super::attributes::{
-    MAX_SIZE, REDRIVE_ALLOW_POLICY, RETENTION, STORED, STORED_FOR_FIFO, TIMEOUT, Wanted,
+    ALLOW_ALL, MAX_SIZE, PROTECTIONS, REDRIVE_ALLOW_POLICY, RETENTION, STORED, STORED_FOR_FIFO, TIMEOUT,
+    Wanted, promises_protection,
 };
 use super::queue::{HEADROOM_BYTES, SHORTEST_LOCK};
 use super::redrive_policy::RedrivePolicy;
@@ -35,7 +36,15 @@ fn stored_attributes(wanted: &Wanted, present: &TopicSettings) -> Changes {
 
     changes.extend(wanted.number(MAX_SIZE).and_then(|bytes| make_room(present, bytes)));
     if let Some(policy) = wanted.values.get(REDRIVE_ALLOW_POLICY) {
-        changes.push((sqs::REDRIVE_ALLOW_ALL.name, (!policy.is_empty()).then(|| "true".to_owned())));
+        changes.push((sqs::REDRIVE_ALLOW_ALL.name, (policy == ALLOW_ALL).then(|| "true".to_owned())));
+    }
+    for (name, config) in PROTECTIONS {
+        match wanted.values.get(name) {
+            Some(value) if promises_protection(config, value) => changes.push(set(config.name, value)),
+            // A node that knows only feature level 14 refuses even the deletion of such a config.
+            Some(_) if present.own(config).is_some() => changes.push((config.name, None)),
+            _ => {}
+        }
     }
     if let Some(policy) = &wanted.redrive {
         changes.push((sqs::REDRIVE_POLICY.name, policy.as_ref().map(|policy| policy.text.clone())));

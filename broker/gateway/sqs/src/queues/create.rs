@@ -38,7 +38,7 @@ pub(crate) async fn create_queue(
     request: CreateQueueRequest,
 ) -> Result<QueueUrlResult, SqsError> {
     let name = request.queue_name.ok_or_else(|| SqsError::missing("QueueName"))?;
-    let mut wanted = Wanted::parse(&request.attributes.unwrap_or_default())?;
+    let mut wanted = Wanted::parse(&request.attributes.unwrap_or_default(), call.gateway.is_emulator)?;
     let is_fifo = wanted.is_fifo().unwrap_or(false);
     let name = parse_name(&name, is_fifo)?;
     wanted.fit_to_type(is_fifo)?;
@@ -94,6 +94,7 @@ pub(super) fn parse_name(name: &str, is_fifo: bool) -> Result<TopicName, SqsErro
 
 /// Creates a queue, or completes the queue that another request has begun.
 pub(super) async fn create(call: &Call, name: &str, wanted: &Wanted, tags: &Tags) -> Result<Queue, SqsError> {
+    wanted.warn_of_protections();
     let backend = &call.gateway.backend;
     let tags: Vec<_> =
         tags.config_value().iter().map(|text| ConfigChange::set(sqs::TAGS.name, text)).collect();

@@ -49,7 +49,7 @@ pub(crate) async fn get_queue_attributes(
     }
     let is_wanted = |attribute: &str| names.iter().any(|name| name == attribute || name == ALL);
 
-    let mut attributes = attributes::read(&settings);
+    let mut attributes = attributes::read(&settings, call.gateway.is_emulator);
     let created = settings.topic.number(&sqs::CREATED);
     let modified = settings.topic.number(&sqs::MODIFIED).max(created);
     attributes.extend(FACTS.into_iter().zip([queue_arn(name), created.to_string(), modified.to_string()]));

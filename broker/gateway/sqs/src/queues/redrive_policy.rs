@@ -8,8 +8,8 @@ use super::queue::Settings;
 use crate::call::{name_in, queue_arn};
 use crate::error::SqsError;
 
-const TARGET: &str = "deadLetterTargetArn";
-const COUNT: &str = "maxReceiveCount";
+pub(super) const TARGET: &str = "deadLetterTargetArn";
+pub(super) const COUNT: &str = "maxReceiveCount";
 const MAX_COUNT: u16 = 1000;
 const MAX_TEXT_BYTES: usize = 1024;
 

@@ -79,7 +79,7 @@ pub(crate) async fn list_queue_tags(
 }
 
 /// The items of `sqs.tags`. Concurrent changes of one key can leave two items, of which the later one counts.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Tags(Vec<String>);
 
 impl Tags {

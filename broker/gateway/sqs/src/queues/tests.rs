@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use manager_metadata::TopicSettings;
 use manager_metadata::configs::{ClusterConfigs, ConfigChange};
 use manager_metadata::groups::{GroupConfigs, GroupSettings};
+use manager_metadata::{FeatureLevel, TopicSettings};
 use proptest::prelude::*;
 
 use super::attributes::{self, Wanted};
@@ -24,7 +24,7 @@ fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
 }
 
 fn wanted(pairs: &[(&str, &str)]) -> Result<Wanted, SqsError> {
-    let mut wanted = Wanted::parse(&map(pairs))?;
+    let mut wanted = Wanted::parse(&map(pairs), false)?;
     wanted.fit_to_type(wanted.is_fifo() == Some(true))?;
     Ok(wanted)
 }
@@ -74,7 +74,7 @@ fn every_attribute_reads_back_as_written() {
         let pairs = [("FifoQueue", "True"), pair];
         let settings = created(&pairs);
 
-        assert_eq!(attributes::read(&settings)[pair.0], pair.1);
+        assert_eq!(attributes::read(&settings, false)[pair.0], pair.1);
         assert_eq!(wanted(&pairs).unwrap().difference(&settings), None, "{pair:?}");
     }
 }
@@ -82,7 +82,7 @@ fn every_attribute_reads_back_as_written() {
 #[test]
 fn a_block_of_messages_spans_a_twentieth_of_the_retention_period() {
     let standard = created(&[]);
-    assert_eq!(attributes::read(&standard)["MessageRetentionPeriod"], "345600");
+    assert_eq!(attributes::read(&standard, false)["MessageRetentionPeriod"], "345600");
     assert_eq!(standard.topic.segment_ms(), 17_280_000);
 
     let short = [("MessageRetentionPeriod", "60")];
@@ -149,6 +149,33 @@ fn an_invalid_attribute_or_a_promise_of_protection_is_refused() {
 }
 
 #[test]
+fn only_an_emulator_reads_a_protection_back() {
+    for (name, value, removal) in [
+        ("KmsDataKeyReusePeriodSeconds", "60", "300"),
+        ("KmsMasterKeyId", "alias/key", ""),
+        ("Policy", r#"{"Statement": [{}]}"#, r#"{"Statement": []}"#),
+        ("RedriveAllowPolicy", r#"{"redrivePermission": "denyAll"}"#, ""),
+        ("SqsManagedSseEnabled", "true", "false"),
+    ] {
+        let mut settings = created(&[]);
+        let plain = attributes::read(&settings, true);
+
+        for (written, is_stored) in [(value, true), (removal, false)] {
+            let wanted = Wanted::parse(&map(&[(name, written)]), true).unwrap();
+            let changes = config_changes(&configs::topic_changes(&wanted, &settings.topic));
+            settings.topic = settings.topic.altered(&changes).unwrap();
+
+            let mut expected = plain.clone();
+            expected.extend(is_stored.then(|| (name, value.to_owned())));
+            assert_eq!(attributes::read(&settings, true), expected);
+            assert_eq!(attributes::read(&settings, false), plain);
+            assert_eq!(wanted.difference(&settings), None, "{name}={written}");
+            assert_eq!(settings.topic.level() == FeatureLevel::SAFE_QUEUES, is_stored);
+        }
+    }
+}
+
+#[test]
 fn a_new_queue_inherits_nothing_from_the_cluster() {
     let defaults = changes(&[
         ("group.share.delivery.count.limit", "3"),
@@ -190,7 +217,7 @@ fn the_group_decides_once_its_configs_contradict_the_attributes() {
     settings.group.lock_duration = Duration::from_secs(7);
     settings.group.delivery_count_limit = 9;
 
-    let values = attributes::read(&settings);
+    let values = attributes::read(&settings, false);
     assert_eq!(values["VisibilityTimeout"], "7");
     assert_eq!(RedrivePolicy::parse(&values["RedrivePolicy"]).unwrap().unwrap().max_receives, 9);
 }

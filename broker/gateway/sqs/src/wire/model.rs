@@ -30,7 +30,9 @@ pub(super) const TAGS_OF_NEW_QUEUE: Collection = map("tags", "Tag", "Key");
 
 /// The first match of an element's name is the one for requests. `Successful` is missing, because the name of its
 /// elements depends on the action.
-pub(super) const COLLECTIONS: [Collection; 18] = [
+pub(super) const COLLECTIONS: [Collection; 20] = [
+    list("Actions", "ActionName"),
+    list("AWSAccountIds", "AWSAccountId"),
     list("AttributeNames", "AttributeName"),
     list("BinaryListValues", "BinaryListValue"),
     list("Entries", "ChangeMessageVisibilityBatchRequestEntry"),

@@ -111,8 +111,10 @@ impl ConfigChange {
     /// Whether it needs feature level 15.
     pub(in crate::state) fn needs_safe_queues(&self) -> bool {
         let name = self.name.as_str();
+        let mut of_topics = super::sqs::PROTECTIONS.into_iter().chain([&table::JOB_EXPIRY_MS]);
         self.operation != ConfigOperation::Delete
-            && (name == table::JOB_EXPIRY_MS.name || super::group_table::OF_LEVEL_15.contains(&name))
+            && (of_topics.any(|config| config.name == name)
+                || super::group_table::OF_LEVEL_15.contains(&name))
     }
 
     /// The value or the items of the change. `None` for a deletion.

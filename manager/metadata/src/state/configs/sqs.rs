@@ -1,6 +1,6 @@
 //! The topic configs in which the SQS endpoint stores a queue's tags, and its attributes that have no other config.
 //!
-//! They need feature level 14, and affect only requests in SQS's protocol.
+//! They need feature level 14, or 15 for the [`PROTECTIONS`], and affect only requests in SQS's protocol.
 
 use super::table::{config, int, long};
 use super::{ConfigDef, Syntax};
@@ -41,6 +41,30 @@ pub const THROUGHPUT_LIMIT: ConfigDef = config(
     "Not in Kafka. The SQS attribute FifoThroughputLimit, which is only stored.",
 );
 
+/// `sqs.kms.key.id`
+pub const KMS_KEY_ID: ConfigDef = config(
+    "sqs.kms.key.id",
+    None,
+    Syntax::Text,
+    "Not in Kafka. The SQS attribute KmsMasterKeyId, which only a node for tests stores. No effect.",
+);
+
+/// `sqs.kms.reuse.seconds`
+pub const KMS_REUSE_SECONDS: ConfigDef = config(
+    "sqs.kms.reuse.seconds",
+    None,
+    int(300, 60, 86_400),
+    "Not in Kafka. The SQS attribute KmsDataKeyReusePeriodSeconds, which only a node for tests stores. No effect.",
+);
+
+/// `sqs.managed.encryption`
+pub const MANAGED_ENCRYPTION: ConfigDef = config(
+    "sqs.managed.encryption",
+    None,
+    Syntax::Boolean,
+    "Not in Kafka. The SQS attribute SqsManagedSseEnabled, which only a node for tests stores. No effect.",
+);
+
 /// `sqs.max.message.bytes`
 pub const MAX_MESSAGE_BYTES: ConfigDef = config(
     "sqs.max.message.bytes",
@@ -57,6 +81,14 @@ pub const MODIFIED: ConfigDef = config(
     "Not in Kafka. When SQS's SetQueueAttributes last changed the queue, in seconds since 1970.",
 );
 
+/// `sqs.policy`
+pub const POLICY: ConfigDef = config(
+    "sqs.policy",
+    None,
+    Syntax::Text,
+    "Not in Kafka. The SQS attribute Policy, which only a node for tests stores. No effect.",
+);
+
 /// `sqs.receive.wait.seconds`
 pub const RECEIVE_WAIT_SECONDS: ConfigDef = config(
     "sqs.receive.wait.seconds",
@@ -71,6 +103,14 @@ pub const REDRIVE_ALLOW_ALL: ConfigDef = config(
     None,
     Syntax::Boolean,
     "Not in Kafka. Whether the SQS attribute RedriveAllowPolicy is set to `allowAll`, which is only stored.",
+);
+
+/// `sqs.redrive.allow.policy`
+pub const REDRIVE_ALLOW_POLICY: ConfigDef = config(
+    "sqs.redrive.allow.policy",
+    None,
+    Syntax::Text,
+    "Not in Kafka. The SQS attribute RedriveAllowPolicy, which only a node for tests stores. No effect.",
 );
 
 /// `sqs.redrive.policy`
@@ -98,6 +138,10 @@ pub const VISIBILITY_TIMEOUT_SECONDS: ConfigDef = config(
     "Not in Kafka. The SQS attribute VisibilityTimeout as a client wrote it. The group's lock duration is the timeout \
      that applies, unless this config is 0 and the lock duration is 1 second.",
 );
+
+/// The configs for policies and encryption.
+pub const PROTECTIONS: [&ConfigDef; 5] =
+    [&KMS_KEY_ID, &KMS_REUSE_SECONDS, &MANAGED_ENCRYPTION, &POLICY, &REDRIVE_ALLOW_POLICY];
 
 /// Whether a topic config with this name is one of these.
 pub fn is_of_sqs(name: &str) -> bool {
