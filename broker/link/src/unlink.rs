@@ -24,14 +24,10 @@ pub(crate) async fn unlink(client: &Client, topics: &[(String, Option<Origin>)])
     for part in topics.chunks(TOPICS_AT_ONCE) {
         let origins: Vec<Option<String>> =
             part.iter().map(|(_, origin)| origin.as_ref().map(Origin::to_string)).collect();
-        let changes: Vec<Vec<_>> = origins
+        let changes: Vec<_> = origins
             .iter()
-            .map(|origin| match origin.as_deref() {
-                Some(origin) => {
-                    vec![(LINK_SOURCE.name, None), (LINK_PROBLEMS.name, None), (ORIGIN.name, Some(origin))]
-                }
-                // A cluster below feature level 11 knows neither of the other two.
-                None => vec![(LINK_SOURCE.name, None)],
+            .map(|origin| {
+                [(LINK_SOURCE.name, None), (LINK_PROBLEMS.name, None), (ORIGIN.name, origin.as_deref())]
             })
             .collect();
         let resources: Vec<_> =

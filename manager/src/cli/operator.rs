@@ -18,7 +18,7 @@ use crate::admin::client::Managers;
 use crate::events::Event;
 use crate::status::lists::{BrokerDetails, Brokers, MAX_ITEMS, PartitionPage};
 use crate::status::preview::Preview;
-use crate::status::{BrokerStatus, PartitionStatus, Partitions, Problem, ProblemKind, Status, moves};
+use crate::status::{BrokerStatus, PartitionStatus, Partitions, ProblemKind, Status, moves};
 
 /// How often `drain` looks, and the pause before `events` asks again.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ const HANDOVER_ROUNDS: u32 = 10;
 /// The same for a broker that does not say whether it waits for jobs, as in a rolling upgrade.
 const SILENT_HANDOVER_ROUNDS: u32 = 300;
 
-/// The status after the elections that are in progress. A manager of an earlier version ignores the parameter.
+/// The status after the elections that are in progress.
 const STATUS: &str = "/v1/status?settled=true";
 
 fn get<T: DeserializeOwned>(managers: &Managers, page: &str) -> anyhow::Result<T> {
@@ -255,15 +255,6 @@ fn ensure_demoted(brokers: &[BrokerStatus], broker: NodeId) -> anyhow::Result<()
     }
 }
 
-/// The problems with their kinds. If the manager is too old to send the kinds, each kind is unknown.
-pub(super) fn typed_problems(status: Status) -> Vec<Problem> {
-    if status.problem_details.is_empty() {
-        let untyped = |text| Problem { kind: ProblemKind::Unknown, broker: None, text };
-        return status.problems.into_iter().map(untyped).collect();
-    }
-    status.problem_details
-}
-
 /// What a command waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {
@@ -292,7 +283,7 @@ fn reasons_to_wait(status: Status, broker: NodeId) -> Vec<(Reason, String)> {
     let pause = is_paused.then(|| (Reason::PausedCopies, moves::PAUSED.to_owned()));
     let jobs = running_jobs(&status, broker);
 
-    let problems = typed_problems(status).into_iter().filter(|problem| problem.blocks_drain_of(broker));
+    let problems = status.problem_details.into_iter().filter(|problem| problem.blocks_drain_of(broker));
     problems.map(|it| (Reason::Problem(it.kind, it.broker), it.text)).chain(pause).chain(jobs).collect()
 }
 

@@ -29,7 +29,7 @@ import { badge, link } from "./widgets.js";
  * @property {boolean} [awaits_promotion]
  */
 
-/** @typedef {Jobs | null | undefined} KnownJobs Missing if a leader does not respond, or the broker is older. */
+/** @typedef {Jobs | null | undefined} KnownJobs Missing if a leader does not respond. */
 /** @typedef {{group: string, members: number, topics?: object, jobs?: KnownJobs}} Queue */
 
 /** An age in whole seconds. @param {number} milliseconds */

@@ -53,8 +53,7 @@ const MAX_LISTED: usize = 1_000;
 pub struct Status {
     /// What is wrong, the worst first, with what to do. Empty if the cluster is healthy.
     pub problems: Vec<String>,
-    /// The same problems with their kinds. Empty from a manager of an earlier version.
-    #[serde(default)]
+    /// The same problems with their kinds.
     pub problem_details: Vec<Problem>,
     /// What an operator should know, although it is no problem.
     #[serde(default)]

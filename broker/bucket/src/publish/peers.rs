@@ -128,17 +128,13 @@ impl Peers {
         self.live.iter().find(|(_, peer)| peer.is_missing(now)).map(|(broker, _)| *broker)
     }
 
-    /// The peer with the slowest clock, and how far our wall clock is ahead of that clock at least.
-    pub(super) fn skew(&self, now: Moment) -> Option<(u64, u64)> {
-        let skews = self.live.iter().filter_map(|(broker, peer)| {
-            let peer_ms = now.steady_ms.saturating_add(peer.offset_ms?);
-            Some((*broker, u64::try_from(now.wall_ms.saturating_sub(peer_ms)).ok()?))
-        });
-        skews.max_by_key(|(_, skew_ms)| *skew_ms).filter(|(_, skew_ms)| *skew_ms >= SKEW_MS_MIN)
-    }
-
+    /// How far our wall clock is ahead of the slowest clock of a peer at least. A small difference counts as 0.
     pub(super) fn skew_ms(&self, now: Moment) -> u64 {
-        self.skew(now).map_or(0, |(_, skew_ms)| skew_ms)
+        let skews = self.live.values().filter_map(|peer| {
+            let peer_ms = now.steady_ms.saturating_add(peer.offset_ms?);
+            u64::try_from(now.wall_ms.saturating_sub(peer_ms)).ok()
+        });
+        skews.max().filter(|skew_ms| *skew_ms >= SKEW_MS_MIN).unwrap_or(0)
     }
 }
 

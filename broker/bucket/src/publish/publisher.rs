@@ -38,8 +38,6 @@ pub struct Report {
     pub cut_failure: Option<String>,
     /// A live broker whose head does not advance in this bucket.
     pub missing_peer: Option<u64>,
-    /// A broker with a slower clock, and how far that clock is behind in milliseconds.
-    pub skew: Option<(u64, u64)>,
 }
 
 /// Writes the state files of one process. Call [`round`](Self::round) whenever [`is_due`](Self::is_due) says so.
@@ -150,7 +148,6 @@ impl Publisher {
             cut_ms: self.cuts.reached_or_begun().map(|moment| self.label(moment, now)),
             cut_failure: self.cuts.failure.clone(),
             missing_peer: self.ask_peers(|peers| peers.first_missing(now)).filter(|_| self.failure.is_none()),
-            skew: self.ask_peers(|peers| peers.skew(now)),
         }
     }
 

@@ -35,7 +35,7 @@ type States = BTreeMap<String, QueueState>;
 pub enum StoredQueue {
     /// The state itself.
     Whole(QueueState),
-    /// Needs feature level 14. An earlier release refuses the state file.
+    /// What has changed since the state in a job file.
     Changed {
         /// The name of a job file.
         file: String,

@@ -66,8 +66,6 @@ fn a_coordinator_with_a_slow_clock_makes_no_group_skip_work() {
 
     let backup = leader.backup(TimelineId::FIRST, &Choice::default()).unwrap();
     assert_eq!(committed(&backup), 1);
-    let (peer, skew_ms) = leader.report().skew.unwrap();
-    assert!(peer == 2 && skew_ms.abs_diff(MINUTES_10 as u64) < 100, "{skew_ms}");
     assert!(backup.point_ms < leader.now - MINUTES_10 + 100, "the slowest clock labels the point");
 }
 

@@ -26,13 +26,6 @@ pub enum ReportedState {
     Unsupported,
 }
 
-/// The answer of a leader.
-struct Reading {
-    state: ReportedState,
-    /// Whether the state came in pages. Such a cluster has feature level 14, and so knows held and deferred jobs.
-    is_paged: bool,
-}
-
 impl Client {
     /// Reads which jobs a share group has settled in a partition. That does not count as a use of the group. If this
     /// client has read the state before, only the changed pages travel.
@@ -40,15 +33,12 @@ impl Client {
     /// # Errors
     /// If the partition has no leader, or the user may not describe the group and the topic.
     pub async fn queue_state(&self, group: &str, partition: &TopicPartition) -> Result<ReportedState, Error> {
-        Ok(self.read_queue_again(group, partition).await?.state)
-    }
-
-    async fn read_queue_again(&self, group: &str, partition: &TopicPartition) -> Result<Reading, Error> {
-        let reading = self.read_queue(group, partition, self.queue_states.download(group, partition)).await?;
-        if let ReportedState::Known(state) = &reading.state {
+        let download = self.queue_states.download(group, partition);
+        let reported = self.read_queue(group, partition, download).await?;
+        if let ReportedState::Known(state) = &reported {
             self.queue_states.note(group, partition, state);
         }
-        Ok(reading)
+        Ok(reported)
     }
 
     /// Like [`Client::queue_state`], without remembering the state.
@@ -60,7 +50,7 @@ impl Client {
         group: &str,
         partition: &TopicPartition,
     ) -> Result<ReportedState, Error> {
-        Ok(self.read_queue(group, partition, QueueDownload::default()).await?.state)
+        self.read_queue(group, partition, QueueDownload::default()).await
     }
 
     async fn read_queue(
@@ -68,7 +58,7 @@ impl Client {
         group: &str,
         (name, number): &TopicPartition,
         mut download: QueueDownload,
-    ) -> Result<Reading, Error> {
+    ) -> Result<ReportedState, Error> {
         let mut topic = Topic::found(self, name, Uuid::nil());
         if self.leaders(name).is_none() {
             topic.refresh().await;
@@ -93,17 +83,13 @@ impl Client {
             if let Some(response) = topic.exchange(&leader.collect::<Vec<_>>()).await.into_iter().next() {
                 let tags = &response.unknown_tagged_fields;
                 if let Some(pages) = STATE_PAGES.response_in(tags) {
-                    let state =
-                        download.take(&pages).map_err(|why| ErrorKind::InvalidRequest(why.to_string()))?;
-                    match state {
-                        Some(state) => {
-                            return Ok(Reading { state: ReportedState::Known(state), is_paged: true });
-                        }
+                    match download.take(&pages).map_err(|why| ErrorKind::InvalidRequest(why.to_string()))? {
+                        Some(state) => return Ok(ReportedState::Known(state)),
                         None => continue,
                     }
                 }
                 if let Some(state) = state_in_json(tags)? {
-                    return Ok(Reading { state, is_paged: false });
+                    return Ok(state);
                 }
             }
             topic.find_leader(&mut failing, *number, true).await?;
@@ -126,8 +112,7 @@ impl Client {
     ) -> Result<u64, Error> {
         let (name, number) = partition;
         let topic_id = self.topic(name, IfAbsent::Fail).await?.id();
-        let (present, is_paged) = self.present_state(group, partition).await?;
-        let wanted = if is_paged { state.clone() } else { state.for_level_13() };
+        let present = self.present_state(group, partition).await?;
 
         let install = async |part: QueueState| {
             let topic = Topic::found(self, name, topic_id);
@@ -135,30 +120,25 @@ impl Client {
         };
 
         // A part must not overtake an earlier part, whose scheduled jobs would count as due.
-        for part in wanted.parts_beyond(&present) {
+        for part in state.parts_beyond(&present) {
             install(part).await?;
         }
 
-        let (installed, _) = self.present_state(group, partition).await?;
-        if let Some(endings) = wanted.endings_beyond(&installed) {
+        let installed = self.present_state(group, partition).await?;
+        if let Some(endings) = state.endings_beyond(&installed) {
             install(endings).await?;
         }
         Ok(state.settled_beyond(&installed))
     }
 
-    /// The state as far as the cluster can report it, and whether it came in pages.
-    async fn present_state(
-        &self,
-        group: &str,
-        partition: &TopicPartition,
-    ) -> Result<(QueueState, bool), Error> {
-        let Reading { state, is_paged } = self.read_queue_again(group, partition).await?;
-        if let ReportedState::Known(state) = state {
-            return Ok((state, is_paged));
+    /// The state as far as the cluster can report it.
+    async fn present_state(&self, group: &str, partition: &TopicPartition) -> Result<QueueState, Error> {
+        if let ReportedState::Known(state) = self.queue_state(group, partition).await? {
+            return Ok(state);
         }
 
         let start = self.list_share_group_offsets(group).await?.remove(partition).transpose()?;
-        Ok((QueueState::at(start.map_or(0, |start| start.offset)), false))
+        Ok(QueueState::at(start.map_or(0, |start| start.offset)))
     }
 }
 

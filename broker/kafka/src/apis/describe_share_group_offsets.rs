@@ -70,7 +70,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     Ok(call.answer_encoded(reply, memory))
 }
 
-/// Answers with pages if the client knows them, and otherwise with JSON.
+/// Answers with pages if the client asks for them, and otherwise with JSON.
 async fn answer_with_state(call: &Call<'_>, request: &DescribeShareGroupOffsetsRequest) -> Reply {
     let as_json = |found: Result<Option<QueueState>, ResponseError>| {
         let code = found.as_ref().err().map_or(0, |error| error.code());
@@ -88,7 +88,7 @@ async fn answer_with_state(call: &Call<'_>, request: &DescribeShareGroupOffsetsR
             None => as_json(Err(ResponseError::InvalidRequest)),
         },
         None if state.bytes() > WHOLE_STATE_BYTES_MAX => as_json(Err(ResponseError::MessageTooLarge)),
-        None => as_json(Ok(Some(state.for_level_13()))),
+        None => as_json(Ok(Some(state))),
     }
 }
 

@@ -100,8 +100,7 @@ async fn acknowledge(
         let state = state.ok_or_else(|| Failure::invalid("the queue's state is invalid or too large"))?;
         if !partition.install(&state).await? {
             return Err(Failure::invalid(
-                "the partition has no room for all delayed and held jobs of the queue. Upgrade the cluster to feature \
-                 level 14, or give its brokers more `memory`",
+                "the partition has no room for all delayed and held jobs of the queue: give its brokers more `memory`",
             ));
         }
         return Ok(Extended { base: ShareAcknowledgeResponse::default(), added: [0; 4] });

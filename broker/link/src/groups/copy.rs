@@ -366,7 +366,7 @@ fn is_due(wanted: &Position, seen: Option<i64>, current: Option<&Position>, is_p
         Some(current) if is_from_link(current) => {
             (current.offset, &current.metadata) != (wanted.offset, &wanted.metadata)
         }
-        // Share groups, and consumer groups below feature level 11, carry no mark.
+        // Share groups, and offsets that a link has committed below feature level 11, carry no mark.
         Some(current) if seen == Some(current.offset) => is_news,
         Some(current) => is_news && wanted.offset > current.offset && !is_promoted,
     }

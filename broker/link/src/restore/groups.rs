@@ -228,7 +228,7 @@ impl Groups<'_> {
         let causes = [
             (share.unknown, "an earlier release wrote the backup, without the list of settled jobs"),
             (share.damaged, "the backup's list of settled jobs is damaged"),
-            (refused, "this cluster runs an earlier release, or a worker already holds the jobs"),
+            (refused, "a worker already holds the jobs, or this cluster cannot install their state"),
         ];
         for (jobs, cause) in causes.into_iter().filter(|(jobs, _)| *jobs > 0) {
             report.repeated_jobs += jobs;

@@ -19,8 +19,8 @@ pub(super) struct NamedCopy {
     pub(super) job: NewRecord,
 }
 
-/// The errors for jobs that can return only without their ids: the cluster has no feature level 13, or a Kafka
-/// producer has set the header in a compressed batch.
+/// The errors for jobs that can return only without their ids: a Kafka producer has set
+/// the header in a compressed batch.
 const NO_NAMED: [ResponseError; 2] = [ResponseError::InvalidRequest, ResponseError::MessageTooLarge];
 
 impl Outbox {

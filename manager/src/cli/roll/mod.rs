@@ -100,7 +100,7 @@ fn advance(kubernetes: &Kubernetes, managers: &client::Managers) -> anyhow::Resu
         Some(progress) => Ok(Outcome::Waiting(progress)),
         None => {
             let (status, _) = operator::read(managers)?;
-            Ok(Outcome::of(operator::typed_problems(status)))
+            Ok(Outcome::of(status.problem_details))
         }
     }
 }

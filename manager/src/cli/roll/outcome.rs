@@ -52,32 +52,14 @@ fn concerns_availability(kind: ProblemKind) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, from_value, json};
+    use serde_json::{from_value, json};
 
     use super::*;
-    use crate::cli::operator::typed_problems;
-
-    fn outcome_of_status(problems: &[&str], details: Option<Value>) -> Outcome {
-        let mut status = json!({
-            "problems": problems,
-            "manager": 101,
-            "managers_up": [101],
-            "managers_down": [],
-            "brokers": [],
-            "partition_count": 0,
-            "partitions": [],
-        });
-        if let Some(details) = details {
-            status["problem_details"] = details;
-        }
-
-        Outcome::of(typed_problems(from_value(status).unwrap()))
-    }
 
     /// The text of each problem is the name of its kind.
     fn outcome(kinds: &[&str]) -> Outcome {
-        let details = kinds.iter().map(|kind| json!({"kind": kind, "text": kind}));
-        outcome_of_status(kinds, Some(details.collect()))
+        let problem = |kind| from_value(json!({"kind": kind, "text": kind})).unwrap();
+        Outcome::of(kinds.iter().map(problem).collect())
     }
 
     #[test]
@@ -116,8 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_waits_for_problems_of_other_versions() {
+    fn an_update_waits_for_problems_of_later_versions() {
         assert_eq!(outcome(&["of-a-later-version"]), Outcome::Waiting("of-a-later-version".to_owned()));
-        assert_eq!(outcome_of_status(&["no kind"], None), Outcome::Waiting("no kind".to_owned()));
     }
 }

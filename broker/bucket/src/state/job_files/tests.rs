@@ -105,7 +105,7 @@ async fn a_damaged_or_missing_job_file_is_reported() {
 }
 
 #[tokio::test]
-async fn an_earlier_release_cannot_take_a_reference_for_a_state() {
+async fn a_reference_is_not_read_as_a_whole_state() {
     let stored = Broker::default().round(0, queue(0)).await;
 
     assert!(serde_json::from_value::<QueueState>(json!(stored)).is_err());

@@ -47,9 +47,9 @@ pub(super) enum Stage {
     Settled,
     /// Settled ahead of the group's read position.
     Cancelled,
-    /// Delayed, but not in backoff. Needs feature level 14.
+    /// Delayed, but not in backoff.
     Deferred(u16, i64),
-    /// It has failed, and holds its key. Needs feature level 14.
+    /// It has failed, and holds its key.
     Held(Cause),
 }
 
@@ -105,14 +105,6 @@ impl QueueState {
         Self { endings: self.endings.before(records.end), ..clamped.finish() }
     }
 
-    /// The nearest state that feature level 13 knows. A held job gets another delivery, and a deferred job is delayed.
-    #[must_use]
-    pub fn for_level_13(&self) -> Self {
-        let mut known = Builder::new(self.reset, self.start);
-        self.runs().for_each(|(offsets, stage)| known.push(offsets.end, stage.for_level_13()));
-        known.finish()
-    }
-
     /// Encodes the state with its pages, but without its endings.
     pub fn to_bytes(&self) -> Vec<u8> {
         // Numbers and bytes are written into a growing vector, which cannot fail.
@@ -151,14 +143,6 @@ impl QueueState {
 impl Stage {
     /// The stage of each offset that a state does not describe. Installing it changes nothing.
     pub(super) const UNTOUCHED: Self = Self::Open(0);
-
-    pub(super) fn for_level_13(self) -> Self {
-        match self {
-            Self::Deferred(failures, due_ms) => Self::Delayed(failures, due_ms),
-            Self::Held(cause) => Self::Open(cause.deliveries()),
-            other => other,
-        }
-    }
 
     fn is_final(&self) -> bool {
         matches!(self, Self::Settled | Self::Cancelled)

@@ -77,9 +77,6 @@ fn the_encodings_keep_their_bytes() {
     let bytes = [&[1, 14, 1, 23], &page[..]].concat();
     assert_eq!(state.to_bytes(), bytes);
     assert_eq!(QueueState::from_bytes(&bytes).as_ref(), Some(&state));
-
-    let known: Vec<_> = state.for_level_13().ranges_from(12).map(|(_, stage)| stage).collect();
-    assert_eq!(known, [Stage::Delayed(1, 6), Stage::Open(3), Stage::Cancelled]);
 }
 
 #[test]
