@@ -35,7 +35,7 @@ const REMOVED_TOPICS: u8 = 84;
 const STOPPING: u8 = 90;
 const COMPLETE_BACKUP: u8 = 91;
 
-/// A request from one broker to another. Those from `ShareConfigs` on need feature level 10, as do relays.
+/// A request from one broker to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call {
     /// To the coordinator of a transaction.

@@ -16,7 +16,7 @@ const GROUPS_PER_REPORT: usize = 256;
 #[derive(Debug, Default)]
 pub struct RecentUses(BTreeMap<String, LogTime>);
 
-/// Asks a broker which share groups of one coordinator it has served. From feature level 10 on.
+/// Asks a broker which share groups of one coordinator it has served.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UseQuestion {
     /// The Raft group of the coordinator.

@@ -314,7 +314,7 @@ impl TransactionCoordinator {
         self.settings = settings;
     }
 
-    /// Gives the store another size on all replicas. Call it only from feature level 10 on.
+    /// Gives the store another size on all replicas.
     pub fn resize(&mut self, bytes_max: u64) {
         self.propose(Command::Resize(bytes_max), None);
     }

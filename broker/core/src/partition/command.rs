@@ -34,13 +34,13 @@ pub enum Command {
     Uploaded(Uploaded),
     /// Of the bucket.
     ForgetUploads(ForgetUploads),
-    /// The log drops the records before this offset, as far as the bucket has them. Propose it only from feature level 10 on.
+    /// The log drops the records before this offset, as far as the bucket has them.
     LocalStartAt(Offset),
-    /// An upload to another timeline than the first. Such timelines exist only from feature level 11 on.
+    /// An upload to another timeline than the first.
     UploadedTo(TimelineId, Uploaded),
     /// Of deduplication ids.
     DateIds(DateIds),
-    /// The same, and which jobs the ids follow. Propose it only from feature level 14 on.
+    /// The same, and which jobs the ids follow.
     FollowJobs(DateIds, FollowJobs),
     /// Of a link or a promotion. The answer is one byte, which is 1 if the copy has accepted the command.
     Cut(CutCommand),

@@ -33,7 +33,7 @@ pub enum Step {
         /// The leader's clock, in milliseconds since 1970.
         time_ms: i64,
     },
-    /// Copies records of another cluster, in its chunk. Propose it only from feature level 10 on.
+    /// Copies records of another cluster, in its chunk.
     Copy(CopyStep),
 }
 

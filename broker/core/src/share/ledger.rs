@@ -34,10 +34,10 @@ pub struct GroupLedger {
     states: States,
     archived: u64,
     dead_lettered: u64,
-    /// A snapshot stores these in a section of their own, which only feature level 12 reads.
+    /// A snapshot stores these in a section of their own.
     #[serde(skip)]
     drops: BTreeMap<Dropped, DropCount>,
-    /// These have a section of their own too, from feature level 13 on.
+    /// These have a section of their own too.
     #[serde(skip)]
     locks: StoredLocks,
     #[serde(skip)]

@@ -16,9 +16,6 @@ use crate::record::{LeaderEpoch, Offset};
 pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Changes of any share groups of a partition. Applying it twice changes nothing.
-///
-/// Propose it only from feature level 9 on, with a delay or the reason of a rejection only from level 10 on, and with the
-/// variants that say so only from level 11, 12, 13 or 14 on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settle {
     /// The leader that made it. It is ignored in an entry of another one, to which a node may have forwarded it.
@@ -55,14 +52,13 @@ pub enum Transition {
     /// These records move on, if the group is at this reset. None moves back.
     Records(Range<Offset>, Outcome),
     /// The next changes drop records for this reason, at this time of the leader's clock. From the first such change
-    /// on, the ledger counts the records that are dropped for this reason. Needs level 12.
+    /// on, the ledger counts the records that are dropped for this reason.
     Dropping(Dropped, i64),
-    /// A lock is stored or removed, if the group is at this reset. Needs level 13.
+    /// A lock is stored or removed, if the group is at this reset.
     Lock(LockChange),
-    /// Delayed records become due, if the group is at this reset. The number is a [serial](LockChange::serial). Needs
-    /// level 13.
+    /// Delayed records become due, if the group is at this reset. The number is a [serial](LockChange::serial).
     Due(u64, DelayedJobs),
-    /// Like `Lock`, for a lock whose owner has chosen its duration. Needs level 14.
+    /// Like `Lock`, for a lock whose owner has chosen its duration.
     TimedLock(LockChange, OwnDeadline),
     /// The jobs with deduplication ids among these records have ended like this in another cluster. The ledger does
     /// not change. Needs level 15.
@@ -104,16 +100,16 @@ pub enum Outcome {
     /// It has expired, or the log has deleted it, before it was finished. Below level 11, only delayed records get
     /// this outcome.
     Expired,
-    /// Its worker has delayed it, and that delivery does not count. Needs level 11.
+    /// Its worker has delayed it, and that delivery does not count.
     Postponed(Delay),
-    /// An operator has cancelled it. Needs level 11.
+    /// An operator has cancelled it.
     Cancelled,
-    /// Compaction has removed it before it was finished. Needs level 11.
+    /// Compaction has removed it before it was finished.
     Compacted,
-    /// It has failed, and holds its key until an operator retries or discards it. Needs level 14.
+    /// It has failed, and holds its key until an operator retries or discards it.
     Held(Cause),
     /// Like `Postponed` for a record that has failed before, which is then no longer in backoff. Also the retry of a
-    /// held record. Needs level 14.
+    /// held record.
     Deferred(Delay),
 }
 
@@ -161,7 +157,7 @@ pub enum Cause {
     Exhausted(u16),
     /// A member has rejected it, and has given this reason.
     Explained(u16, String),
-    /// It has reached the delivery count limit, and a member has given this reason for a failure. Needs level 11.
+    /// It has reached the delivery count limit, and a member has given this reason for a failure.
     ExhaustedBy(u16, String),
 }
 

@@ -57,7 +57,7 @@ pub struct StoredLocks {
     pub(super) serial: u64,
     #[serde(with = "listed")]
     pub(super) held: RangeMap<Offset, StoredLock>,
-    /// A snapshot stores these in a section of their own, which only feature level 14 reads.
+    /// A snapshot stores these in a section of their own.
     #[serde(skip)]
     pub(super) deadlines: StoredDeadlines,
 }

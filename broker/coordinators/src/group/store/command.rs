@@ -63,10 +63,9 @@ pub enum Command {
         retention: Duration,
     },
     /// From this entry on, the time of the store follows a leader's clock that has been set back. Repeating the command
-    /// only tells the store the time. Needs [`FeatureLevel::KAFKA_PARITY`](manager_metadata::FeatureLevel).
+    /// only tells the store the time.
     FollowClock,
-    /// Stores offsets that count once their transaction is committed. Creates the group if it does not exist. Needs
-    /// [`FeatureLevel::TRANSACTIONS`](manager_metadata::FeatureLevel), like the next one.
+    /// Stores offsets that count once their transaction is committed. Creates the group if it does not exist.
     CommitTxnOffsets {
         /// The group.
         group: GroupName,
@@ -78,7 +77,7 @@ pub enum Command {
     /// Commits or drops the offsets of a transaction.
     EndTxn(Marker),
     /// Changes members of a group of the consumer protocol. Creates the group if it does not exist, and takes the place of
-    /// a classic generation. Needs [`FeatureLevel::CONSUMER_GROUPS`](manager_metadata::FeatureLevel).
+    /// a classic generation.
     ChangeMembers {
         /// The group.
         group: GroupName,
@@ -87,7 +86,7 @@ pub enum Command {
         /// The members that are new or have changed, and with `None` those that are gone. Others stay as they are.
         members: BTreeMap<MemberId, Option<StoredConsumer>>,
     },
-    /// A piece of a large command. Needs [`FeatureLevel::CLUSTER_CONFIGS`](manager_metadata::FeatureLevel), like the next three.
+    /// A piece of a large command.
     Part(Part),
     /// Sets the size at which the store refuses to grow, in bytes.
     Resize(u64),

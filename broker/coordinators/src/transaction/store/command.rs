@@ -52,7 +52,7 @@ pub enum Command {
     Inspect(Vec<TransactionalId>),
     /// Forgets some of the ids that have been idle for this long, the oldest first.
     Expire(Duration),
-    /// Sets the size at which the store refuses to grow, in bytes. From feature level 10 on.
+    /// Sets the size at which the store refuses to grow, in bytes.
     Resize(u64),
 }
 

@@ -7,7 +7,7 @@ use crate::record::Offset;
 /// A command that begins a pass of the cleaner, if no other one is running and this one has the next number. The answer is
 /// empty.
 ///
-/// Propose it only from feature level 6 on. It precedes a partition's first [`Keep`] step. An older program would
+/// It precedes a partition's first [`Keep`] step. An older program would
 /// skip the steps and serve a log with gaps, but it stops at this command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BeginPass {

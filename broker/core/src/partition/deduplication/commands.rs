@@ -14,7 +14,7 @@ pub struct DeduplicationWindow {
 }
 
 /// Sets the time of the ids that follow, and forgets the ids whose window has passed. Until the first such command, a
-/// partition remembers no ids. Propose it only from feature level 13 on.
+/// partition remembers no ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DateIds {
     /// The leader's clock, in milliseconds since 1970.

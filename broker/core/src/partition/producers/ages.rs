@@ -19,7 +19,7 @@ use crate::record::Offset;
 /// A command that notes when batches have arrived, and forgets idle producers. It also forgets their last markers, and the
 /// leader epochs that have no record left. The answer is empty.
 ///
-/// Propose it only from feature level 10 on. All times are in milliseconds, by the leader's clock.
+/// All times are in milliseconds, by the leader's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgeProducers {
     /// The batches before this offset had arrived at `time_ms`.

@@ -1,4 +1,4 @@
-//! The objects of a partition, and the commands that change their table. Propose those only from feature level 10 on.
+//! The objects of a partition, and the commands that change their table.
 //!
 //! Logs and snapshots have the postcard encodings, so never reorder fields.
 

@@ -10,8 +10,6 @@ use crate::record::Offset;
 
 /// A command that ends the partition's last block of records, so that retention can delete it by itself. Blocks without
 /// timestamps count as having arrived at `time_ms`. The answer is empty.
-///
-/// Propose it only from feature level 5 on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seal {
     /// The leader's clock, in milliseconds since 1970.

@@ -85,8 +85,8 @@ impl OpenTxns {
 
 /// A command that lets a partition take part in transactions. Repeating it changes nothing. The answer is empty.
 ///
-/// Propose it only from feature level 7 on. It precedes a partition's first [`Step`](crate::partition::Step) of a transaction. An older
-/// program would skip those and the control batches, but it stops at this command.
+/// It precedes a partition's first [`Step`](crate::partition::Step) of a transaction. An older program
+/// would skip those and the control batches, but it stops at this command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UseTransactions {
     /// Of how many producers the partition remembers the last marker.
