@@ -1,5 +1,6 @@
 //! The responses of the older protocol. A result is translated from the value that it has in the JSON protocol.
 
+use quick_xml::escape::partial_escape;
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -52,20 +53,12 @@ impl Xml {
     }
 
     fn text(&mut self, name: &str, text: &str) {
-        self.element(name, |Self(xml)| {
-            for character in text.chars() {
-                match character {
-                    '&' => xml.push_str("&amp;"),
-                    '<' => xml.push_str("&lt;"),
-                    '>' => xml.push_str("&gt;"),
-                    // A parser would read a literal one as a line feed, and the message's checksum would differ.
-                    '\r' => xml.push_str("&#xD;"),
-                    '\t' | '\n' | ' '..='\u{fffd}' | '\u{10000}'.. => xml.push(character),
-                    // XML has no way to write the others. A message never contains them, but an error may quote them.
-                    _ => xml.push(char::REPLACEMENT_CHARACTER),
-                }
-            }
-        });
+        // XML has no way to write the other characters. A message never contains them, but an error may quote them.
+        let is_allowed = |it| matches!(it, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..);
+        let text = partial_escape(text.replace(|it| !is_allowed(it), "\u{fffd}"));
+
+        // A parser would read a literal carriage return as a line feed, and the message's checksum would differ.
+        self.element(name, |Self(xml)| xml.push_str(&text.replace('\r', "&#xD;")));
     }
 
     fn value(&mut self, action: &str, name: &str, value: &Value) {
