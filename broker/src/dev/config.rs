@@ -96,7 +96,10 @@ impl DevConfig {
     }
 
     /// The configuration of the broker at this position.
-    pub(super) fn broker(&self, position: usize) -> Result<BrokerConfig, DevError> {
+    ///
+    /// # Errors
+    /// If the ports of the managers form no valid list.
+    pub fn broker(&self, position: usize) -> Result<BrokerConfig, DevError> {
         let ports = self.ports.brokers[position];
         Ok(BrokerConfig {
             id: broker_id(position),

@@ -13,8 +13,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use broker::dev::{DevCluster, DevConfig, DevError, DevPorts};
 use broker_client::security::Security;
 use broker_client::{Connection, Error};
-use broker_coordinators::group::Settings;
-use broker_server::{Broker, BrokerConfig, ListenerConfig, TopicDefaults};
+use broker_server::{Broker, BrokerConfig, TopicDefaults};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::indexmap::IndexMap;
 use kafka_protocol::messages::create_topics_request::{
@@ -35,7 +34,6 @@ use kafka_protocol::records::{
     Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
 use parking_lot::{RwLock, RwLockReadGuard};
-use raft_core::NodeId;
 
 pub use self::shell::{Shell, text};
 
@@ -211,45 +209,18 @@ impl Cluster {
 
     /// The configuration of the broker with this id.
     pub fn broker_config(&self, id: i32) -> BrokerConfig {
-        let (local, ports) = (|port| ([127, 0, 0, 1], port).into(), &self.config.ports);
-        let position = id as usize - 1;
+        let dev = self.config.broker(id as usize - 1).expect("a list of managers");
         BrokerConfig {
-            exposure: Default::default(),
-            has_loopback_http: false,
-            second_http_port: None,
-            is_emulator: false,
-            id: NodeId::new(id as u64),
-            listen: local(ports.brokers[position].peer),
-            listeners: vec![ListenerConfig::kafka(local(ports.brokers[position].kafka), None)],
             http: None,
-            advertise_peer: None,
-            max_feature_level: None,
-            rack: None,
-            local_manager: None,
-            cluster_configs: Default::default(),
-            config_file_delay: broker_server::CONFIG_FILE_DELAY,
-            managers: self.manager_list().parse().expect("a list of managers"),
-            data: self.data(id),
             defaults: TopicDefaults {
-                accepts_any_replicas: false,
                 partitions: 1,
                 replicas: 3,
-                coordinators: 3,
                 create_on_first_use: false,
+                ..dev.defaults
             },
-            groups: Settings::dev(),
-            transactions: Default::default(),
-            trust: raft_net::Trust::default(),
-            tokens: None,
-            allowed_hosts: Vec::new(),
-            memory: flotilla_ops::memory::Memory::detect(),
             io_threads: (id % 3) as usize,
-            cleaner_rate: broker_server::DEFAULT_CLEANER_RATE,
-            journal_growth: raft_wal::JournalGrowth::WithDisk,
-            backup: None,
-            schemas: None,
-            raft: raft_core::Options::default(),
             wal: raft_wal::Options::default(),
+            ..dev
         }
     }
 

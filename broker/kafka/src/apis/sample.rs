@@ -52,8 +52,14 @@ impl Sample {
 
     #[cfg(test)]
     pub(crate) fn request(&self, version: i16, body: &[u8]) -> Request {
-        Request::parse(frame(self.api, version, body), super::SERVED).expect("a header")
+        request(self.api, version, body)
     }
+}
+
+/// A request with the correlation id 1, and no client id.
+#[cfg(test)]
+pub(crate) fn request(api: &Api, version: i16, body: &[u8]) -> Request {
+    Request::parse(frame(api, version, body), super::SERVED).expect("a header")
 }
 
 fn decode<T: Decodable + Encodable + Message + Debug>(request: &Request) -> Result<(), Malformed> {

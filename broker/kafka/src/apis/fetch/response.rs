@@ -177,7 +177,7 @@ mod tests {
     use broker_core::record::LeaderEpoch;
     use broker_core::service::CommittedRead;
     use broker_core::service::transaction::AbortedTxn;
-    use bytes::{Buf, BufMut, Bytes, BytesMut};
+    use bytes::{Buf, Bytes};
     use kafka_protocol::messages::fetch_response::FetchResponse as WireResponse;
     use kafka_protocol::protocol::Decodable;
 
@@ -185,13 +185,7 @@ mod tests {
     use crate::apis::fetch::API;
 
     fn request(version: i16) -> Request {
-        let mut frame = BytesMut::new();
-        frame.put_i16(1);
-        frame.put_i16(version);
-        frame.put_i32(9);
-        frame.put_i16(-1);
-        frame.put_u8(0);
-        Request::parse(frame.freeze(), &[&API]).expect("a header")
+        crate::apis::sample::request(&API, version, &[])
     }
 
     /// A topic as clients of this version name it.
@@ -253,7 +247,7 @@ mod tests {
         let mut reply = write(&request(version), Ok(0), isolation, topics(version), &brokers, throttled);
         let mut bytes = reply.copy_to_bytes(reply.remaining());
         assert_eq!(bytes.get_u32() as usize, bytes.len());
-        assert_eq!(bytes.get_i32(), 9);
+        assert_eq!(bytes.get_i32(), 1);
         if version >= 12 {
             assert_eq!(bytes.get_u8(), 0);
         }

@@ -139,7 +139,7 @@ impl Walk<'_> {
 
 #[cfg(test)]
 mod tests {
-    use bytes::{BufMut, BytesMut};
+    use bytes::BytesMut;
     use kafka_protocol::messages::TopicName;
     use kafka_protocol::messages::produce_request::{
         PartitionProduceData, ProduceRequest as WireRequest, TopicProduceData,
@@ -151,16 +151,7 @@ mod tests {
     use crate::apis::produce::API;
 
     fn request(version: i16, body: &[u8]) -> Request {
-        let mut frame = BytesMut::new();
-        frame.put_i16(0);
-        frame.put_i16(version);
-        frame.put_i32(1);
-        frame.put_i16(-1);
-        if version >= 9 {
-            frame.put_u8(0);
-        }
-        frame.put_slice(body);
-        Request::parse(frame.freeze(), &[&API]).expect("a header")
+        crate::apis::sample::request(&API, version, body)
     }
 
     fn encoded(version: i16, transactional: bool) -> BytesMut {

@@ -124,7 +124,7 @@ fn write_partition(out: &mut ReplyWriter, version: i16, index: i32, outcome: &Re
 #[cfg(test)]
 mod tests {
     use broker_core::record::{LeaderEpoch, Offset};
-    use bytes::{Buf, BufMut, BytesMut};
+    use bytes::Buf;
     use kafka_protocol::messages::produce_response::ProduceResponse as WireResponse;
     use kafka_protocol::protocol::Decodable;
     use raft_core::NodeId;
@@ -133,13 +133,7 @@ mod tests {
     use crate::apis::produce::API;
 
     fn request(version: i16) -> Request {
-        let mut frame = BytesMut::new();
-        frame.put_i16(0);
-        frame.put_i16(version);
-        frame.put_i32(77);
-        frame.put_i16(-1);
-        frame.put_u8(0);
-        Request::parse(frame.freeze(), &[&API]).expect("a header")
+        crate::apis::sample::request(&API, version, &[])
     }
 
     fn response(version: i16) -> ProduceResponse {
@@ -170,7 +164,7 @@ mod tests {
                 write(&request(version), &response(version), &brokers, Duration::from_millis(1500));
             let mut bytes = reply.copy_to_bytes(reply.remaining());
             assert_eq!(bytes.get_u32() as usize, bytes.len());
-            assert_eq!(bytes.get_i32(), 77);
+            assert_eq!(bytes.get_i32(), 1);
             if version >= 9 {
                 assert_eq!(bytes.get_u8(), 0);
             }
