@@ -8,7 +8,7 @@ use kafka_protocol::ResponseError;
 use manager_metadata::configs::table::LINK_PROBLEMS;
 
 use crate::groups::Ends;
-use crate::inventory::{Inventory, TOPICS_AT_ONCE, Topic, has_cuts, stores_origins};
+use crate::inventory::{Inventory, TOPICS_AT_ONCE, Topic, has_cuts, is_flotilla};
 use crate::link::{Error, Link};
 use crate::origin::{Origin, Stage};
 use crate::report::{Difference, Kind};
@@ -40,7 +40,7 @@ pub(crate) struct TopicDiff {
     /// The id of the source.
     pub(crate) cluster: String,
     /// Whether the destination is Flotilla.
-    pub(crate) has_origins: bool,
+    pub(crate) is_flotilla: bool,
     /// Whether both clusters have feature level 15.
     pub(crate) has_cuts: bool,
     /// Whether any chosen topic of the destination is a promoted copy from this source.
@@ -123,10 +123,10 @@ impl TopicDiff {
 impl Link {
     pub(crate) async fn diff(&self) -> Result<TopicDiff, Error> {
         let (source, mut destination) = self.inventories().await?;
-        let has_origins = stores_origins(&self.destination).await.map_err(Error::Destination)?;
+        let is_flotilla = is_flotilla(&self.destination).await.map_err(Error::Destination)?;
         let has_cuts = has_cuts(&self.destination).await.map_err(Error::Destination)?
             && has_cuts(&self.source).await.map_err(Error::Source)?;
-        let mut diff = TopicDiff { cluster: source.cluster, has_origins, has_cuts, ..TopicDiff::default() };
+        let mut diff = TopicDiff { cluster: source.cluster, is_flotilla, has_cuts, ..TopicDiff::default() };
 
         for (name, topic) in &destination.topics {
             let is_foreign = topic.source().is_some_and(|(cluster, _)| cluster != diff.cluster);

@@ -10,7 +10,7 @@ use broker_core::service::group::GroupType;
 use crate::cuts::{Ending, end_at_cut, keep_all};
 use crate::filter::Filter;
 use crate::groups::{Groups, configs_warning, repeats_warning};
-use crate::inventory::{Inventory, cluster_id, stores_origins};
+use crate::inventory::{Inventory, cluster_id};
 use crate::link::Error;
 use crate::origin::{Lacks, Origin, Stage};
 use crate::promote::Promotion;
@@ -41,7 +41,6 @@ pub async fn force_promote(
     allows_partial_transactions: bool,
 ) -> Result<Promotion, Error> {
     let mut status = status(destination, topics).await?;
-    let has_origins = stores_origins(destination).await.map_err(Error::Destination)?;
     if let Some(cluster) = identify(source, &status).await? {
         status.topics.retain(|topic| topic.source == cluster);
     }
@@ -68,8 +67,7 @@ pub async fn force_promote(
     }
 
     let forced = |topic: &TopicStatus| {
-        let origin = topic.origin.clone().filter(|_| has_origins);
-        (topic.name.clone(), origin.map(|origin| Origin { stage: Stage::Forced, ..origin }))
+        (topic.name.clone(), topic.origin.clone().map(|origin| Origin { stage: Stage::Forced, ..origin }))
     };
     unlink(destination, &status.topics.iter().map(forced).collect::<Vec<_>>())
         .await

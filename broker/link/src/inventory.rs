@@ -123,8 +123,8 @@ fn configs(entries: &[ConfigEntry]) -> Configs {
     entries.iter().filter_map(config).collect()
 }
 
-/// Whether a cluster stores origins, which only Flotilla does.
-pub(crate) async fn stores_origins(client: &Client) -> Result<bool, Error> {
+/// Whether a cluster is Flotilla, and not Apache Kafka.
+pub(crate) async fn is_flotilla(client: &Client) -> Result<bool, Error> {
     let supported = versions(client).await?.supported_features;
     Ok(supported.iter().any(|it| it.name.as_str() == FEATURE))
 }

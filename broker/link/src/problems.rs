@@ -81,7 +81,7 @@ impl Link {
         loop {
             sleep(POLL).await;
             let diff = diffs.borrow().clone();
-            let Some(problems) = board.problems(&diff).filter(|_| diff.has_origins) else { continue };
+            let Some(problems) = board.problems(&diff).filter(|_| diff.is_flotilla) else { continue };
             let value = encode(&problems);
 
             // The carrier may have been promoted or deleted. A link with other flags may also have erased the value.

@@ -67,7 +67,7 @@ impl Link {
                 format!("{name}/{number} is still receiving records at the source: stop its producers"),
             );
         }
-        self.move_groups(&diff, &copies, &source, &mut report).await;
+        self.move_groups(&copies, &source, &mut report).await;
         self.warn_of_retention(&diff, &copies, &source, &mut report).await;
 
         let mut changes = Changes::default();
@@ -144,7 +144,7 @@ impl Link {
     }
 
     /// Copies the positions a last time, and compares them.
-    async fn move_groups(&self, diff: &TopicDiff, copies: &Copies, source: &Groups, report: &mut Report) {
+    async fn move_groups(&self, copies: &Copies, source: &Groups, report: &mut Report) {
         let partitions =
             copies.iter().map(|(partition, copy)| (partition.clone(), copy.destination())).collect();
         let is_wanted = |partition: &TopicPartition| copies.contains_key(partition);
@@ -153,7 +153,7 @@ impl Link {
         let lacks_records = report.open().any(|difference| difference.kind.is_about_records());
         if !lacks_records {
             let before = Groups::read(&self.destination, &self.groups, false).await;
-            let outcome = Copier::new(diff.has_origins).copy(self, source, &partitions, Some(source)).await;
+            let outcome = Copier::default().copy(self, source, &partitions, Some(source)).await;
             report.extend(outcome.failures);
             report.warnings.extend(outcome.replaced);
             self.delete_stale_offsets(&before, source, copies, report).await;
@@ -212,7 +212,7 @@ impl Link {
         let promoted = |(name, origin): (&String, Option<Origin>)| {
             let differs = report.differences.iter().any(|it| it.kind.is_about_records() && it.name == *name);
             let stage = if differs { Stage::Forced } else { Stage::Promoted };
-            (name.clone(), origin.filter(|_| diff.has_origins).map(|origin| Origin { stage, ..origin }))
+            (name.clone(), origin.map(|origin| Origin { stage, ..origin }))
         };
         linked.chain(orphaned).map(promoted).collect()
     }

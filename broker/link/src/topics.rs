@@ -79,12 +79,12 @@ impl Link {
 
     fn new_copy(&self, diff: &TopicDiff, name: &str, topic: &Topic) -> NewTopic {
         let mut configs = self.copy_configs(name, topic).initial();
-        if diff.has_origins {
-            let mut origin = Origin::new(&diff.cluster, topic.id, &self.source_addresses);
-            origin.selections.insert(self.topics.fingerprint());
-            origin.is_first_copy = true;
-            configs.insert(ORIGIN.name.to_owned(), origin.to_string());
-        }
+
+        let mut origin = Origin::new(&diff.cluster, topic.id, &self.source_addresses);
+        origin.selections.insert(self.topics.fingerprint());
+        origin.is_first_copy = true;
+        configs.insert(ORIGIN.name.to_owned(), origin.to_string());
+
         linked(name, topic.partitions, configs, (&diff.cluster, topic.id))
     }
 
@@ -127,7 +127,7 @@ impl Link {
         let mut altered = wanted.changes(&copy.configs);
         let origin = self.origin_of(diff, pair);
         let text = origin.to_string();
-        if diff.has_origins && Origin::recorded(copy).is_none_or(|recorded| recorded.topic != origin.topic) {
+        if Origin::recorded(copy).is_none_or(|recorded| recorded.topic != origin.topic) {
             altered.push((ORIGIN.name, Some(&text)));
         }
         alter_if_linked(&self.destination, name, copy, &altered).await.map(drop)

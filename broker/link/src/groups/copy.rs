@@ -31,8 +31,6 @@ pub(crate) struct Destination {
 /// Copies positions, and remembers what it has copied.
 #[derive(Default)]
 pub(crate) struct Copier {
-    /// Whether the destination hides [`LINK_EPOCH`] from consumers.
-    pub(crate) marks_offsets: bool,
     groups: HashMap<String, Memory>,
 }
 
@@ -66,14 +64,9 @@ struct Round<'a> {
     safe: Option<&'a Groups>,
     present: &'a Groups,
     partitions: &'a BTreeMap<TopicPartition, Destination>,
-    marks_offsets: bool,
 }
 
 impl Copier {
-    pub(crate) fn new(marks_offsets: bool) -> Self {
-        Self { marks_offsets, groups: HashMap::new() }
-    }
-
     /// Copies the groups of `source` in these partitions, but lets none advance beyond its state in `safe`.
     pub(crate) async fn copy(
         &mut self,
@@ -90,8 +83,7 @@ impl Copier {
             self.groups.retain(|name, _| source.all.contains_key(name));
         }
 
-        let round =
-            Round { link, source, safe, present: &present, partitions, marks_offsets: self.marks_offsets };
+        let round = Round { link, source, safe, present: &present, partitions };
         let mut outcome = Outcome { outdated: round.unread(), ..Outcome::default() };
         for (name, _) in source.reading(is_wanted) {
             round.copy_configs(name, &mut outcome).await;
@@ -244,8 +236,7 @@ impl Round<'_> {
         };
 
         // A leader epoch of the source would send a consumer back to the start, or make it wait forever.
-        let leader_epoch = if self.marks_offsets { LINK_EPOCH } else { -1 };
-        Some(Position { offset, leader_epoch, metadata })
+        Some(Position { offset, leader_epoch: LINK_EPOCH, metadata })
     }
 
     /// Whether a leader has failed to report the state of a share group. A new start offset would wipe the copied state.
@@ -317,8 +308,7 @@ impl Round<'_> {
         group.known().find_map(|(partition @ (topic, number), position)| {
             let from = position.offset;
             let to = set.get(partition)?.offset;
-            let is_own = !is_from_link(position) && (self.marks_offsets || position.leader_epoch >= 0);
-            (is_own && from != to).then(|| {
+            (!is_from_link(position) && from != to).then(|| {
                 format!(
                     "group '{name}' was at offset {from} of {topic}/{number} in the destination cluster, and now has \
                      the source's offset {to}"

@@ -195,7 +195,6 @@ impl Follower {
         copied: &BTreeMap<TopicPartition, Destination>,
         safe: Option<&Snapshot>,
     ) -> Vec<String> {
-        self.copier.marks_offsets = diff.has_origins;
         let outcome = self.copier.copy(link, source, copied, safe.map(|it| &it.groups)).await;
         outcome.replaced.iter().chain(&outcome.denied).for_each(|warning| link.notes.warn(warning));
         let mut problems: Vec<String> = outcome.failures.into_iter().map(|failure| failure.text).collect();

@@ -34,7 +34,7 @@ impl Marker {
         let selection = link.topics.fingerprint();
         let mut failure = None;
 
-        for (name, pair) in diff.linked.iter().filter(|_| diff.has_origins) {
+        for (name, pair) in &diff.linked {
             let id = pair.copy.id;
             let mut origin = link.origin_of(diff, pair);
             if self.replaced.contains(&id) && origin.selections.contains(&selection) {

@@ -126,7 +126,7 @@ impl Restore {
             self.warn_of_retention(&copied, &ranges, &mut report).await?;
             let (source, catalog) = (&self.backup.folder.cluster, &self.backup.catalog);
             let has_late_acls = has_settings && settings::may_lock_out(catalog);
-            if has_settings && !has_late_acls && self.target.has_origins {
+            if has_settings && !has_late_acls {
                 settings::note_source(&self.client, &self.target, source).await?;
             }
             self.promote(&copied, &mut report).await?;
@@ -229,7 +229,6 @@ impl Restore {
             client: &self.client,
             backup: &self.backup,
             overrides: &self.overrides,
-            has_origins: self.target.has_origins,
             allows_gaps: self.allows_gaps,
         };
         let mut copied = Copied::default();
@@ -302,8 +301,7 @@ impl Restore {
             }
 
             let origin = origin.to_string();
-            let mut changes = vec![(LINK_SOURCE.name, None)];
-            changes.extend(self.target.has_origins.then_some((ORIGIN.name, Some(origin.as_str()))));
+            let changes = [(LINK_SOURCE.name, None), (ORIGIN.name, Some(origin.as_str()))];
             RETRY.run_idempotent(|| self.client.alter_configs(ConfigResource::Topic, name, &changes)).await?;
             report.add_complete(name, outcomes);
         }

@@ -93,9 +93,7 @@ pub(super) async fn finish_with_acls(
 
     let mut failures = add_acls(client, others).await;
     if failures.is_empty() {
-        if target.has_origins {
-            note_source(client, target, source).await?;
-        }
+        note_source(client, target, source).await?;
         failures = add_acls(client, on_cluster).await;
     }
     if !failures.is_empty() {

@@ -12,7 +12,7 @@ use manager_metadata::configs::cluster::bucket::RESTORED_FROM;
 
 use super::origin::Origin;
 use crate::filter::Filter;
-use crate::inventory::{Inventory, Topic, stores_origins};
+use crate::inventory::{Inventory, Topic};
 
 /// How long a change may wait for the managers, and the brokers may take to learn of it.
 pub(super) const RETRY: RetryPolicy = RetryPolicy::within(Duration::from_secs(30));
@@ -24,8 +24,6 @@ pub struct Target {
     pub(super) topics: BTreeMap<String, Topic>,
     /// The clusters whose ACLs, quotas and configs a restore has applied.
     pub(super) restored_from: BTreeSet<String>,
-    /// Whether the cluster can store origins. A cluster in the middle of an upgrade cannot.
-    pub(super) has_origins: bool,
 }
 
 impl Target {
@@ -36,9 +34,8 @@ impl Target {
     pub async fn read(client: &Client) -> Result<Self, Error> {
         let Inventory { cluster, topics, .. } = inventory(client, |_| true).await?;
         let restored_from = RETRY.run_idempotent(|| restored_from(client)).await?;
-        let has_origins = stores_origins(client).await?;
 
-        Ok(Self { cluster, topics, restored_from, has_origins })
+        Ok(Self { cluster, topics, restored_from })
     }
 
     /// The clusters from which the topics were restored. `None` stands for topics that no restore has created.

@@ -140,7 +140,6 @@ pub(super) struct Creator<'a> {
     pub(super) backup: &'a Backup,
     /// The configs that the user has chosen.
     pub(super) overrides: &'a Configs,
-    pub(super) has_origins: bool,
     pub(super) allows_gaps: bool,
 }
 
@@ -185,13 +184,11 @@ impl<'a> Creator<'a> {
         configs.retain(|name, _| !LOCAL.contains(&name.as_str()));
         configs.extend(self.overrides.clone());
 
-        if self.has_origins {
-            let mut origin = Origin::new(self.backup, topic);
-            origin.has_gaps = self.allows_gaps;
-            origin.cut = self.backup.cut_of(topic).map(|id| id.to_string());
-            origin.renamed_to = (name != topic.name).then(|| name.to_owned());
-            configs.insert(ORIGIN.name.to_owned(), origin.to_string());
-        }
+        let mut origin = Origin::new(self.backup, topic);
+        origin.has_gaps = self.allows_gaps;
+        origin.cut = self.backup.cut_of(topic).map(|id| id.to_string());
+        origin.renamed_to = (name != topic.name).then(|| name.to_owned());
+        configs.insert(ORIGIN.name.to_owned(), origin.to_string());
         configs
     }
 
