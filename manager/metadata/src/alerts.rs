@@ -63,7 +63,7 @@ pub struct Alerts {
     pub has_hanging_disk: bool,
     /// How long its syncs took in the last second, including a sync that has not ended. `None` if the disk was idle.
     pub sync_ms: Option<u64>,
-    /// Whether it must hand partitions over, and waits for their running jobs. `None` from a node of an earlier version.
+    /// Whether it must hand partitions over, and waits for their running jobs. `None` from an earlier version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for_jobs: Option<bool>,
     /// The bytes per second of the busiest partitions that it leads.

@@ -55,6 +55,13 @@ enum Cause {
     Compacted,
 }
 
+impl Gap {
+    /// Whether the cleaner has removed records whose successors were not uploaded.
+    pub fn is_uncopied(&self) -> bool {
+        self.cause == Cause::Uncopied
+    }
+}
+
 impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let offsets = format!("the offsets {} to {}", self.from, self.to.as_i64() - 1);

@@ -97,7 +97,7 @@ impl Cluster {
     /// While the backup is switched off, the cleaner removes values whose successors are not uploaded.
     fn follows_from_pause(&self, gap: &Gap) -> bool {
         let pause = &self.uploaders.pause;
-        pause.end > 0 && self.now >= pause.start && gap.to_string().contains("is not complete")
+        pause.end > 0 && self.now >= pause.start && gap.is_uncopied()
     }
 
     fn check_restored(
