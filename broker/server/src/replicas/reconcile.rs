@@ -116,10 +116,7 @@ impl Reconciler {
         let reporting = sync_times::report(self.client.handle().clone(), cold_reads);
         let _reporting = AbortOnDropHandle::new(task::spawn("sync times", reporting));
 
-        gate::passed_or_unknown(&self.client).await;
-        let found = self.client.handle().found_on_disk().iter().filter(|log| !log.is_alone);
-        self.open(found.map(found_log).collect()).await;
-        if !gate::passed(&self.view).await {
+        if !self.open_found().await {
             return;
         }
 
@@ -147,6 +144,28 @@ impl Reconciler {
                 return;
             }
         }
+    }
+
+    /// Opens the logs on the disk, and waits for the gate. Returns `false` if the node stops first.
+    async fn open_found(&self) -> bool {
+        let handle = self.client.handle();
+        let found: Vec<PartitionLog> =
+            handle.found_on_disk().iter().filter(|log| !log.is_alone).map(found_log).collect();
+        gate::passed_or_unknown(&self.client).await;
+
+        // A broker without metadata serves no clients, so its replicas vote and leave the lead to others.
+        let lacks_metadata = !self.view.current().level().is_served();
+        let followers: Vec<GroupId> = found.iter().filter(|_| lacks_metadata).map(|log| log.group).collect();
+        for group in &followers {
+            handle.set_priority(*group, 0).await;
+        }
+
+        self.open(found).await;
+        let has_passed = gate::passed(&self.view).await;
+        for group in followers {
+            handle.set_priority(group, 1).await;
+        }
+        has_passed
     }
 
     /// Replaces `metadata` by the later version on which the round acts.

@@ -1,6 +1,7 @@
 """Nodes serve only from feature level 14 on. A new cluster and old data rise to that level first."""
 
 import os
+import shutil
 import socket
 import tarfile
 from contextlib import closing
@@ -12,7 +13,7 @@ import migration
 import rising
 import stored_jobs
 import stored_state
-from cluster import Cluster, ThreeNodes
+from cluster import NOT_YET, Cluster
 from compacted import feature_level
 from held import HeldTopics
 from points import old_disks
@@ -67,6 +68,50 @@ def upgrade_all_at_once(cluster):
     cluster.wait_no_problems("after the upgrade")
 
 
+def after_a_refused_rolling_upgrade(cluster):
+    for process in cluster.nodes.values():
+        # The setting lowers no level, so this holds the cluster at the level of its fixture.
+        switch(process, held_at=1)
+    cluster.wait_ready().wait_no_problems("with the previous version")
+    level = feature_level(cluster)
+
+    positions = {process: process.log_size() for process in (cluster.managers[101], cluster.brokers[1])}
+    for process in positions:
+        assert process.terminate(WITHIN) == 0
+        switch(process)
+        process.expect_exit(1)
+    for process, position in positions.items():
+        until("the node exits", lambda process=process: not process.alive, WITHIN)
+        assert f"is running and holds the cluster at feature level {level}" in process.log_since(position)
+
+    for process in positions:
+        switch(process, held_at=1)
+    cluster.wait_ready().wait_no_problems("after the return to the previous version")
+    assert feature_level(cluster) == level
+
+    upgrade_all_at_once(cluster)
+
+
+def test_a_broker_that_has_lost_its_metadata_votes_while_the_managers_are_down(stage):
+    cluster = Cluster(stage, managers=(101,)).start().wait_ready()
+    cluster.create_topic("orders", 3)
+    cluster.wait_no_problems("before the faults")
+    for node in (101, 3):
+        cluster.nodes[node].kill()
+
+    assert cluster.nodes[2].terminate(WITHIN) == 0
+    (metadata,) = cluster.data(2).glob("groups/0000000000000000.*")
+    shutil.rmtree(metadata)
+    cluster.nodes[2].start()
+
+    for partition in range(3):
+        produce = ["produce", "orders", "voted", "--partition", partition, "--bootstrap", cluster.kafka(1)]
+        until("broker 1 commits", lambda it=produce: run([binary("flotilla"), *it]).returncode == 0, WITHIN)
+
+    cluster.nodes[101].start()
+    until("broker 2 leads again", lambda: 2 in cluster.leaders("orders", via=1).values(), WITHIN, ignoring=NOT_YET)
+
+
 def test_the_first_client_of_a_new_cluster_sees_the_newest_level(stage):
     node = Node(stage)
     node.launch()
@@ -97,32 +142,9 @@ def test_old_data_rises_without_a_lost_node_and_is_whole(stage, report, fixture)
 
 @needs_old_build
 @pytest.mark.parametrize("fixture", [QUICK, *OTHERS])
-def test_a_node_refuses_a_rolling_upgrade_below_level_14_and_can_return(stage, fixture):
+def test_old_data_is_whole_after_a_refused_rolling_upgrade_and_a_return(stage, report, fixture):
     unpack(stage, fixture)
-    cluster = ThreeNodes(stage) if fixture.startswith(("nodes", "jobs")) else Cluster(stage)
-    for node, process in cluster.nodes.items():
-        if fixture == "v1-queue":
-            program = "broker" if node in cluster.brokers else "manager"
-            run([binary(program), "log", "migrate", cluster.data(node)], check=True)
-        process.argv.append("--moved")
-        # The setting lowers no level, so this holds the cluster at the level of its fixture.
-        switch(process, held_at=1)
-    cluster.wait_ready().wait_no_problems("with the previous version")
-    level = feature_level(cluster)
-
-    for process in dict.fromkeys((cluster.managers[101], cluster.brokers[1])):
-        assert process.terminate(WITHIN) == 0
-        position = process.log_size()
-        switch(process)
-        process.expect_exit(1)
-        until("the node exits", lambda process=process: not process.alive, WITHIN)
-        assert f"is running and holds the cluster at feature level {level}" in process.log_since(position)
-
-        switch(process, held_at=1)
-        cluster.wait_ready().wait_no_problems("after the return to the previous version")
-    assert feature_level(cluster) == level
-
-    upgrade_all_at_once(cluster)
+    READERS[fixture.split("-")[0]](stage, report, after_a_refused_rolling_upgrade)
 
 
 @needs_old_build
