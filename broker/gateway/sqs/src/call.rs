@@ -23,6 +23,8 @@ pub(crate) struct Call {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) leases: Arc<Leases>,
     pub(crate) principal: Principal,
+    /// The header `X-Amzn-Trace-Id`.
+    pub(crate) trace: Option<HeaderValue>,
     is_https: bool,
     host: Option<HeaderValue>,
     uri: Uri,
@@ -45,6 +47,7 @@ impl Call {
             gateway: Arc::<Gateway>::clone(&leases),
             leases,
             principal,
+            trace: parts.headers.get("x-amzn-trace-id").cloned(),
             is_https,
             host: parts.headers.get(HOST).cloned(),
             uri: parts.uri.clone(),

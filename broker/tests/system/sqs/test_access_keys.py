@@ -61,6 +61,10 @@ def test_only_an_unchanged_and_recent_request_with_an_existing_key_is_served(sta
     proxied = changing("before-sign", behind_proxy).get_queue_url(QueueName="jobs")
     assert proxied["QueueUrl"] == "https://queue.example/000000000000/jobs"
 
+    # botocore then signs the header Date in place of X-Amz-Date.
+    dated = changing("before-sign", lambda request: request.headers.add_header("Date", "now"))
+    assert dated.get_queue_url(QueueName="jobs")["QueueUrl"] == url
+
     unsigned_body = changing("before-sign", lambda request: request.context.update(payload_signing_enabled=False))
     for code, stranger in [
         ("SignatureDoesNotMatch", unsigned_body),

@@ -186,7 +186,7 @@ def test_a_fifo_queue_keeps_its_order_and_stores_an_id_once(node, sqs):
     ]
     results = sqs.send_message_batch(QueueUrl=url, Entries=entries)["Successful"]
     assert [int(it["SequenceNumber"]) - int(first[1]) for it in results] == [1, 0, 2, 1, 3]
-    with refused("MissingParameter"):
+    with refused(INVALID):
         sqs.send_message_batch(QueueUrl=url, Entries=[*entries, {"Id": "no-group", "MessageBody": "job"}])
 
     # A receipt names the lock.

@@ -73,10 +73,17 @@ pub(super) struct Rules<'a> {
     delay: Duration,
     max_bytes: usize,
     sender: Option<&'a str>,
+    /// The AWSTraceHeader of a message that has none of its own.
+    trace: Option<&'a str>,
 }
 
 impl<'a> Rules<'a> {
-    pub(super) fn of(Queue { topic, settings }: &'a Queue, sender: Option<&'a str>) -> Self {
+    /// A proxy may have added the trace, so an unusable trace is dropped, and fails no send.
+    pub(super) fn of(
+        Queue { topic, settings }: &'a Queue,
+        sender: Option<&'a str>,
+        trace: Option<&'a str>,
+    ) -> Self {
         let is_fifo = settings.is_fifo();
         Self {
             queue: &topic.name,
@@ -86,6 +93,7 @@ impl<'a> Rules<'a> {
             delay: settings.delay(),
             max_bytes: settings.max_message_bytes(),
             sender,
+            trace: trace.filter(|trace| (1..=TRACE_BYTES_MAX).contains(&trace.len())),
         }
     }
 }
@@ -126,7 +134,7 @@ impl SendRequest {
         let body = checked_body(self.message_body)?;
         let attributes = Attributes::checked(self.message_attributes.unwrap_or_default())?;
         let system_attributes = Attributes::checked(self.message_system_attributes.unwrap_or_default())?;
-        let trace = trace_in(&system_attributes)?;
+        let trace = trace_in(&system_attributes)?.or(rules.trace);
         if body.len() + attributes.size() > rules.max_bytes {
             return Err(SqsError::invalid(format!(
                 "One or more parameters are invalid. Reason: Message must be shorter than {} bytes.",
@@ -257,6 +265,7 @@ pub(super) mod tests {
         delay: Duration::from_secs(7),
         max_bytes: 1024,
         sender: Some("ann"),
+        trace: None,
     };
     const FIFO: Rules<'_> = Rules { is_fifo: true, has_content_based_ids: true, ..STANDARD };
 

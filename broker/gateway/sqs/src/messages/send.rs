@@ -43,7 +43,12 @@ pub(crate) async fn send_batch(
         return Err(SqsError::new(Code::BatchRequestTooLong, why));
     }
 
-    BatchResult::of(ids, send_all(call, &queue, entries).await?, |id, mut result| {
+    // SQS reports the missing group of an entry as an invalid value.
+    let results = send_all(call, &queue, entries).await.map_err(|error| match error.code {
+        Code::MissingParameter => SqsError { code: Code::InvalidParameterValue, ..error },
+        _ => error,
+    })?;
+    BatchResult::of(ids, results, |id, mut result| {
         result.id = Some(id);
         result
     })
@@ -65,7 +70,8 @@ async fn send_all(
         Principal::Client(session) => session.user().map(|user| user.as_str()),
         Principal::Node => None,
     };
-    let rules = Rules::of(queue, sender);
+    let trace = call.trace.as_ref().and_then(|trace| trace.to_str().ok());
+    let rules = Rules::of(queue, sender, trace);
     requests.iter().try_for_each(|request| request.check_ids(rules))?;
 
     call.gateway.pace_write(&call.principal, requests.iter().map(SendRequest::size).sum()).await;

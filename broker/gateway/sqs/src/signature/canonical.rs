@@ -25,7 +25,7 @@ pub(super) fn check(claim: &Claim<'_>, secret: &str, parts: &Parts, body: &[u8])
     }
 
     let request_hash = hash(&canonical_request(parts, claim.signed_headers, &body_hash));
-    let text = [ALGORITHM, claim.timestamp, claim.scope, &request_hash].join("\n");
+    let text = [ALGORITHM, claim.timestamp.as_str(), claim.scope, &request_hash].join("\n");
     let expected = HEXLOWER.encode(hmac::sign(&signing_key(secret, claim.scope), text.as_bytes()).as_ref());
 
     if expected.as_bytes().ct_eq(claim.signature.as_bytes()).into() { Ok(()) } else { Err(Refusal::MISMATCH) }

@@ -1,6 +1,6 @@
-//! Reads the headers `Authorization` and `X-Amz-Date`, and checks that the signature covers what decides a request.
+//! Reads the signature and its time, and checks that the signature covers what decides a request.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use axum::http::request::Parts;
 use flotilla_ops::http::query;
@@ -10,8 +10,8 @@ use manager_metadata::auth::credentials_of;
 use super::refusal::Refusal;
 
 pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-/// The headers that must be signed if the request has them. `X-Amz-Target` names the action.
-const DECIDING_HEADERS: [&str; 3] = ["host", "x-amz-date", "x-amz-target"];
+/// The headers that must be signed if the request has them, besides the time. `X-Amz-Target` names the action.
+const DECIDING_HEADERS: [&str; 2] = ["host", "x-amz-target"];
 
 /// What a request says about its signature. It has no `Debug`, because a signature lets anyone repeat the request.
 pub(super) struct Claim<'a> {
@@ -22,8 +22,8 @@ pub(super) struct Claim<'a> {
     pub(super) signed_headers: &'a str,
     /// 64 hexadecimal digits, if the signature is right.
     pub(super) signature: &'a str,
-    /// The header `X-Amz-Date`.
-    pub(super) timestamp: &'a str,
+    /// The time of the signature, such as `20260301T120000Z`.
+    pub(super) timestamp: String,
     /// The same as the time since 1970.
     pub(super) signed_at: Duration,
 }
@@ -40,11 +40,13 @@ impl<'a> Claim<'a> {
         let [credential, signed_headers, signature] = named_fields(fields).ok_or(Refusal::MALFORMED)?;
         let (key_id, scope) = credential.split_once('/').ok_or(Refusal::MALFORMED)?;
 
-        let timestamp = single_header(parts, "x-amz-date").ok_or(Refusal::NO_TIME)?;
-        let signed_at = parse_time(timestamp).ok_or(Refusal::NO_TIME)?;
+        let time_header = if parts.headers.contains_key("x-amz-date") { "x-amz-date" } else { "date" };
+        let time = single_header(parts, time_header).ok_or(Refusal::NO_TIME)?;
+        let timestamp = from_http_date(time).unwrap_or_else(|| time.to_owned());
+        let signed_at = parse_time(&timestamp).ok_or(Refusal::NO_TIME)?;
 
-        check_scope(scope, timestamp)?;
-        check_signed_headers(signed_headers, parts)?;
+        check_scope(scope, &timestamp)?;
+        check_signed_headers(signed_headers, time_header, parts)?;
         Ok(Self { key_id, scope, signed_headers, signature, timestamp, signed_at })
     }
 }
@@ -70,6 +72,14 @@ fn named_fields(fields: &str) -> Option<[&str; 3]> {
     Some([values[0]?, values[1]?, values[2]?])
 }
 
+/// Spells a date of HTTP as the signed text does. botocore writes the zone as `-0000`.
+fn from_http_date(date: &str) -> Option<String> {
+    let date = httpdate::parse_http_date(&date.replace("-0000", "GMT")).ok()?;
+    let millis = date.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()?;
+
+    Some(time::show(millis).replace(['-', ':'], ""))
+}
+
 /// Reads a time such as `20260301T120000Z`.
 fn parse_time(timestamp: &str) -> Option<Duration> {
     let (day, time_of_day) = timestamp.strip_suffix('Z')?.split_once('T')?;
@@ -90,7 +100,7 @@ fn check_scope(scope: &str, timestamp: &str) -> Result<(), Refusal> {
     if service == "sqs" && timestamp.get(..8) == Some(day) { Ok(()) } else { Err(Refusal::OTHER_SCOPE) }
 }
 
-fn check_signed_headers(list: &str, parts: &Parts) -> Result<(), Refusal> {
+fn check_signed_headers(list: &str, time_header: &str, parts: &Parts) -> Result<(), Refusal> {
     let names = || list.split(';');
 
     // A name that could be repeated would make the signed text far longer than the request.
@@ -102,5 +112,6 @@ fn check_signed_headers(list: &str, parts: &Parts) -> Result<(), Refusal> {
     }
 
     let is_covered = |header| !parts.headers.contains_key(header) || names().any(|name| name == header);
-    if DECIDING_HEADERS.into_iter().all(is_covered) { Ok(()) } else { Err(Refusal::UNSIGNED_HEADER) }
+    let covers_all = DECIDING_HEADERS.into_iter().chain([time_header]).all(is_covered);
+    if covers_all { Ok(()) } else { Err(Refusal::UNSIGNED_HEADER) }
 }

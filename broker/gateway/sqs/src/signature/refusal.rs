@@ -30,15 +30,15 @@ impl Refusal {
     };
     pub(super) const NO_TIME: Self = Self {
         code: Code::IncompleteSignature,
-        message: "the request needs one header X-Amz-Date, with a time such as 20260301T120000Z",
+        message: "the request needs one header X-Amz-Date or Date, with a time such as 20260301T120000Z",
     };
     pub(super) const OTHER_SCOPE: Self = Self {
         code: Code::SignatureDoesNotMatch,
-        message: "the credential must be scoped to the service sqs, and to the day in the header X-Amz-Date",
+        message: "the credential must be scoped to the service sqs, and to the day of the signature",
     };
     pub(super) const UNSIGNED_HEADER: Self = Self {
         code: Code::SignatureDoesNotMatch,
-        message: "the signature must cover the headers Host and X-Amz-Date and, if the request has it, X-Amz-Target",
+        message: "the signature must cover the headers Host, X-Amz-Date or Date, and X-Amz-Target if it is present",
     };
     pub(super) const ABSENT_HEADER: Self = Self {
         code: Code::SignatureDoesNotMatch,
