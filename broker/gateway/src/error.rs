@@ -45,7 +45,6 @@ impl From<TopicError> for HttpError {
             TopicError::Denied(_) | TopicError::NotSuperuser => StatusCode::FORBIDDEN,
             TopicError::Exists { .. }
             | TopicError::DeletionDisabled
-            | TopicError::DeadLetterQueue { .. }
             | TopicError::NotBackedUp { .. }
             | TopicError::UnfinishedJobs { .. } => StatusCode::CONFLICT,
             TopicError::Absent { .. } | TopicError::AbsentId { .. } => StatusCode::NOT_FOUND,

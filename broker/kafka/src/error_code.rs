@@ -168,7 +168,6 @@ pub(crate) fn of_topic(error: &TopicError) -> ResponseError {
         TopicError::ReplicationFactorChange { .. } => ResponseError::InvalidReplicationFactor,
         TopicError::Unsupported { .. } | TopicError::BrokerConfig(_) => ResponseError::InvalidRequest,
         TopicError::SameSource { .. }
-        | TopicError::DeadLetterQueue { .. }
         | TopicError::NotBackedUp { .. }
         | TopicError::UnfinishedJobs { .. } => ResponseError::PolicyViolation,
         TopicError::NotSuperuser => ResponseError::ClusterAuthorizationFailed,

@@ -176,17 +176,6 @@ pub enum TopicError {
     /// `delete.topic.enable` is false.
     #[error("{}", manager_metadata::DeleteTopicRefused::Disabled)]
     DeletionDisabled,
-    /// Without the topic, the failed jobs of a share group would have nowhere to go, and would stall the group.
-    #[error(
-        "'{name}' is the dead-letter queue of '{}': first delete that queue, or remove its RedrivePolicy",
-        source_group.escape_debug()
-    )]
-    DeadLetterQueue {
-        /// The topic that was to be deleted.
-        name: String,
-        /// A share group that has it as its dead-letter topic.
-        source_group: String,
-    },
     /// The topic's last records would be lost for good.
     #[error(
         "topic '{name}' was not deleted, because its last records cannot be backed up: {why}. To delete the topic \

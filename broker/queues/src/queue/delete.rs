@@ -12,7 +12,7 @@ use manager_metadata::configs::sqs;
 use crate::error::QueueError;
 use crate::queues::Queues;
 use crate::redrive::position_group;
-use crate::values::{dead_letter_topic, is_created_by_sqs, value};
+use crate::values::{dead_letter_topic, value};
 
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
@@ -35,7 +35,7 @@ impl Queues {
             self.group(name).await?;
         }
 
-        let is_shared = self.check_only_use(name, &letters, is_created_by_sqs(&configs)).await?;
+        let is_shared = self.check_only_use(name, &letters).await?;
         let mut topics = Vec::new();
         for topic in [Some(name.to_owned()), (is_own && !is_shared).then_some(letters)].into_iter().flatten()
         {
@@ -88,7 +88,7 @@ impl Queues {
     }
 
     /// Refuses if others would lose records or positions. Returns whether another group uses the dead-letter topic.
-    async fn check_only_use(&self, name: &str, letters: &str, is_of_sqs: bool) -> Result<bool, QueueError> {
+    async fn check_only_use(&self, name: &str, letters: &str) -> Result<bool, QueueError> {
         let conflict = |why: String| Err(QueueError::Conflict(why));
         let list = self.users_of(&[name, letters]).await?;
         let mut is_shared = false;
@@ -112,12 +112,6 @@ impl Queues {
                 }
 
                 let configs = self.client.group_configs(&group.name).await?;
-                if is_of_sqs && value(&configs, DEAD_LETTER_TOPIC) == name {
-                    return conflict(format!(
-                        "queue '{name}' receives the dead letters of '{shown}': remove that queue's RedrivePolicy, or \
-                         delete that queue first"
-                    ));
-                }
                 is_shared |= value(&configs, DEAD_LETTER_TOPIC) == letters;
             } else if group.group_type != GroupType::Share {
                 return Err(QueueError::Absent(name.to_owned()));

@@ -303,7 +303,6 @@ impl TopicChanges {
             TopicRef::Name(name) => metadata.topic(name.as_str()),
             TopicRef::Id(id) => metadata.topic_by_id(*id),
         };
-        known.map_or(Ok(()), |topic| topic_rules::check_no_sources(&metadata, topic))?;
         let known = known.map(|topic| {
             Arc::new(catalog::topic(
                 &metadata,

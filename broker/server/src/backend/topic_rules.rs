@@ -1,11 +1,9 @@
-//! What the cluster demands of a topic that a client creates, changes or deletes. No I/O.
+//! What the cluster demands of a topic that a client creates or changes. No I/O.
 
 use broker_core::service::TopicError;
 use manager_metadata::configs::cluster::limits::MIN_REPLICATION_FACTOR;
-use manager_metadata::configs::group_table::DEAD_LETTER_TOPIC;
-use manager_metadata::configs::sqs;
 use manager_metadata::configs::table::ORIGIN;
-use manager_metadata::{Metadata, Topic, TopicSettings};
+use manager_metadata::{Metadata, TopicSettings};
 use uuid::Uuid;
 
 /// Checks a replication factor against `min.replication.factor`. A partition that has `before` replicas may keep them.
@@ -19,24 +17,6 @@ pub(super) fn check_factor(
         return Err(TopicError::BelowMinimum { requested, least });
     }
     Ok(())
-}
-
-/// Refuses to delete a queue that SQS has created while it is a share group's dead-letter topic. Other topics can be
-/// deleted in any order, as in Kafka, and so can the copies that a link or a restore has not finished.
-pub(super) fn check_no_sources(metadata: &Metadata, topic: &Topic) -> Result<(), TopicError> {
-    let configs = metadata.topic_configs(topic);
-    if configs.own(&sqs::CREATED).is_none() || configs.link_source().is_some() {
-        return Ok(());
-    }
-
-    let name = topic.name.as_str();
-    let source = metadata.share_groups().find(|group| {
-        metadata.group_settings(&group.name).is_some_and(|set| set.get(&DEAD_LETTER_TOPIC) == Some(name))
-            && group.topics().any(|read| read != topic.id)
-    });
-    source.map_or(Ok(()), |group| {
-        Err(TopicError::DeadLetterQueue { name: name.to_owned(), source_group: group.name.clone() })
-    })
 }
 
 /// Refuses a clone of a linked topic. It would be read-only, and would block the promotion of the link.

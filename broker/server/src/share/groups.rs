@@ -136,11 +136,18 @@ impl Cluster for ClusterBackend {
 
     async fn check_dead_letters(&self, group: &GroupName, change: &GroupChange) -> Result<(), GroupError> {
         let metadata = self.metadata();
-        let (Some(found), Some(target)) =
-            (metadata.share_group(group.as_str()), metadata.group_configs(group.as_str()).dead_letter_topic)
+        let configs = metadata.group_configs(group.as_str());
+        let (Some(found), Some(target)) = (metadata.share_group(group.as_str()), &configs.dead_letter_topic)
         else {
             return Ok(());
         };
+        // The letters would have been deleted with their queue, so they must not stop a teardown.
+        if matches!(change, GroupChange::Delete)
+            && metadata.has_lost_dead_letter_queue(group.as_str(), &configs)
+        {
+            return Ok(());
+        }
+
         let topics = found.topics().filter(|id| change.drops(*id)).filter_map(|id| metadata.topic_by_id(id));
         let partitions: Vec<_> =
             topics.flat_map(|topic| topic.numbered().map(|(id, _)| (topic.id, id))).collect();

@@ -140,6 +140,30 @@ def test_only_unfinished_dead_letters_are_failed_jobs(node, sqs):
     _wait_failed(node, "sms", [])
 
 
+def test_failing_messages_stay_in_their_queue_while_its_dead_letter_queue_is_deleted(node, sqs):
+    for remove in (
+        lambda url: sqs.delete_queue(QueueUrl=url),
+        lambda _: node.run("queue", "delete", "failed", "--yes"),
+        lambda _: node.run("topic", "delete", "failed", "--yes"),
+    ):
+        letters = create(sqs, "failed")
+        mail = create(sqs, "mail", "failed")
+        remove(letters)
+
+        send(sqs, mail, "a")
+        assert [fail(sqs, mail)[0]["Attributes"]["ApproximateReceiveCount"] for _ in range(3)] == ["1", "2", "3"]
+        assert node.json("queue", "describe", "mail")["waiting"] == 1
+
+        # The policy applies again to a new queue of that name.
+        letters = create(sqs, "failed")
+        fail(sqs, mail)
+        assert bodies(receive(sqs, letters)) == ["a"]
+        sqs.delete_queue(QueueUrl=letters)
+
+    sqs.delete_queue(QueueUrl=mail)
+    assert "QueueUrls" not in sqs.list_queues()
+
+
 def test_a_reader_of_the_topic_name_dead_changes_no_failed_job(node):
     node.run("queue", "create", "jobs")
     node.run("topic", "alter", "jobs.dead", "--config", "share.delivery.delay.ms=0")

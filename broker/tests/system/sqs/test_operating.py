@@ -91,8 +91,6 @@ def test_queue_create_changes_only_what_was_specified(node, sqs):
     policy = json.loads(attributes(sms)["RedrivePolicy"])
     assert policy == {"deadLetterTargetArn": arn("failed"), "maxReceiveCount": 65_535}
     assert sqs.list_dead_letter_source_queues(QueueUrl=letters)["queueUrls"] == [sms]
-    with refused("InvalidParameterValue"):
-        sqs.delete_queue(QueueUrl=letters)
 
     sqs.set_queue_attributes(QueueUrl=sms, Attributes={"RedrivePolicy": ""})
     assert "RedrivePolicy" not in attributes(sms)

@@ -121,12 +121,6 @@ def test_a_queue_adopts_nothing_and_inherits_nothing(node, sqs):
         send(sqs, url, "old")
         node.run("queue", "pause", "mail")
 
-        # Without its dead-letter queue, the source would stall.
-        with refused("InvalidParameterValue") as caught:
-            sqs.delete_queue(QueueUrl=letters)
-        assert "'mail'" in str(caught.value)
-        assert "'mail'" in node.run("topic", "delete", "failed", "--yes", check=False).stderr
-
         remove(url)
         assert sqs.list_dead_letter_source_queues(QueueUrl=letters)["queueUrls"] == []
         assert _settings(sqs, create(sqs, "mail")) == DEFAULTS and "Tags" not in sqs.list_queue_tags(QueueUrl=url)

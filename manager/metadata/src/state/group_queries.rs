@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use super::configs::ConfigDef;
+use super::configs::{ConfigDef, sqs};
 use super::groups::{
     GroupConfigs, GroupSettings, Groups, OffsetReset, ShareGroup, Subscription, is_valid_name,
 };
@@ -48,7 +48,21 @@ impl Metadata {
     /// The configs that count for a group of any kind. It need not exist.
     pub fn group_configs(&self, name: &str) -> GroupConfigs {
         static NONE: LazyLock<GroupSettings> = LazyLock::new(GroupSettings::default);
-        self.group_settings(name).unwrap_or(&NONE).configs(&self.cluster_configs)
+        let mut configs = self.group_settings(name).unwrap_or(&NONE).configs(&self.cluster_configs);
+
+        // As in SQS, a failing message then stays in its queue, and is delivered again.
+        if self.has_lost_dead_letter_queue(name, &configs) {
+            configs.delivery_count_limit = GroupConfigs::UNLIMITED;
+        }
+        configs
+    }
+
+    /// Whether the group with these configs is a queue whose RedrivePolicy names a queue that was deleted.
+    pub fn has_lost_dead_letter_queue(&self, name: &str, configs: &GroupConfigs) -> bool {
+        configs.dead_letter_topic.as_ref().is_some_and(|letters| self.topic(letters.as_str()).is_none())
+            && self
+                .topic(name)
+                .is_some_and(|topic| self.topic_configs(topic).own(&sqs::REDRIVE_POLICY).is_some())
     }
 
     /// The configs that were set for a group. `None` if there are none.
