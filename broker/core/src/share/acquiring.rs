@@ -148,6 +148,7 @@ impl ShareRuntime {
                 limit.records = limit.records.saturating_sub(acquired.count());
                 limit.is_first &= acquired.records.is_empty();
                 all.records.extend(acquired.records);
+                all.first_deliveries.extend(acquired.first_deliveries);
                 all.is_alone = acquired.is_alone;
                 if all.is_alone || limit.records == 0 {
                     break;

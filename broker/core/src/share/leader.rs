@@ -261,7 +261,10 @@ impl ShareLeader {
 
         let acquire =
             |queue: &mut Queue, limit| queue.acquire_ready(now, (owner, ticket), offsets.end, limit, expiry);
-        let acquired = self.change(group, |queue| queue.within_limits(now.time, limit, acquire))?;
+        let acquired = self.change(group, |queue| {
+            let acquired = queue.within_limits(now.time, limit, acquire);
+            queue.first_deliveries.stamp(acquired, limit, now.wall_ms)
+        })?;
         (!acquired.records.is_empty()).then_some((acquired, ticket))
     }
 
@@ -359,7 +362,11 @@ impl ShareLeader {
         }
 
         let acquire = |queue: &mut Queue, limit| queue.acquire(now, owner, offer, limit);
-        self.change(group, |queue| queue.within_limits(now.time, limit, acquire)).unwrap_or_default()
+        let acquired = self.change(group, |queue| {
+            let acquired = queue.within_limits(now.time, limit, acquire);
+            queue.first_deliveries.stamp(acquired, limit, now.wall_ms)
+        });
+        acquired.unwrap_or_default()
     }
 
     /// Ends or renews locks. Returns the number to wait for.
@@ -486,8 +493,12 @@ impl ShareLeader {
                     .map(|nth| (offsets.start.plus(nth), cause.clone()))
             });
             let records: Vec<_> = records.take(most).collect();
-            (!records.is_empty())
-                .then_some(Archiving { of: Subscription { group: *number, reset: group.reset }, records })
+            let times =
+                records.iter().filter_map(|(at, _)| Some((*at, group.queue.first_deliveries.get(*at)?)));
+            let first_deliveries = times.collect();
+
+            let of = Subscription { group: *number, reset: group.reset };
+            (!records.is_empty()).then_some(Archiving { of, records, first_deliveries })
         };
         self.busy().filter_map(of_group).collect()
     }

@@ -26,6 +26,8 @@ pub(super) const PLAIN_BYTES_MAX: u64 = 64 << 20;
 
 /// The header of a letter whose job was itself a letter: the job's deliveries in all earlier queues.
 const EARLIER_DELIVERIES: &str = "earlier.delivery.count";
+/// The header with [`LetterOrigin::first_delivery_ms`].
+const FIRST_DELIVERY: &str = "first.delivery.ms";
 
 /// Whose job a dead letter stands for, and where that job was.
 #[derive(Clone, Copy, Debug)]
@@ -72,6 +74,8 @@ pub struct LetterOrigin<'a> {
     pub topic: &'a str,
     /// How often the job was delivered in that topic, and in the topics that it had failed in before.
     pub deliveries: u64,
+    /// When the first of these deliveries was, if its leader has recorded that.
+    pub first_delivery_ms: Option<i64>,
 }
 
 impl<'a> LetterOrigin<'a> {
@@ -80,6 +84,7 @@ impl<'a> LetterOrigin<'a> {
         let mut topic = None;
         let mut last = 0u64;
         let mut earlier = 0u64;
+        let mut first_delivery_ms = None;
 
         for (name, value) in headers {
             let Some(name) = name.strip_prefix(LETTER_HEADERS.as_bytes()) else { continue };
@@ -90,10 +95,11 @@ impl<'a> LetterOrigin<'a> {
                 Ok("topic") => topic = text,
                 Ok("delivery.count") => last = number(),
                 Ok(EARLIER_DELIVERIES) => earlier = number(),
+                Ok(FIRST_DELIVERY) => first_delivery_ms = text.and_then(|text| text.parse().ok()),
                 _ => {}
             }
         }
-        Some(Self { topic: topic?, deliveries: earlier.saturating_add(last) })
+        Some(Self { topic: topic?, deliveries: earlier.saturating_add(last), first_delivery_ms })
     }
 }
 
@@ -119,6 +125,8 @@ pub struct Archiving {
     pub of: Subscription,
     /// Sorted, and not empty.
     pub records: Vec<(Offset, Cause)>,
+    /// When they were first delivered, as far as the leader knows.
+    pub first_deliveries: BTreeMap<Offset, i64>,
 }
 
 /// Writes the letters of one share-partition.
@@ -205,6 +213,10 @@ impl DeadLetters<'_> {
                 letter
                     .headers
                     .extend(earlier.map(|it| header(EARLIER_DELIVERIES, it.deliveries.to_string())));
+
+                let first_ms = earlier.and_then(|it| it.first_delivery_ms);
+                let first_ms = first_ms.or_else(|| archiving.first_deliveries.get(offset).copied());
+                letter.headers.extend(first_ms.map(|time_ms| header(FIRST_DELIVERY, time_ms.to_string())));
 
                 letter = with_copy(letter, original, self.max_single_bytes.saturating_sub(HEADER_BYTES));
             }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_core::protocol::extensions::FIRST_DELIVERIES;
 use broker_core::record::{Batches, contents};
 use broker_core::search::is_quick;
 use kafka_protocol::messages::share_fetch_response::PartitionData;
@@ -26,6 +27,8 @@ pub struct Job {
     pub receipt: Receipt,
     /// 1 the first time.
     pub deliveries: i16,
+    /// When the leader first delivered the message. Known only if the lease has its own lock duration.
+    pub first_delivery_ms: Option<i64>,
 }
 
 /// The locks that one request has taken.
@@ -52,6 +55,8 @@ impl Acquired {
         let partition = fetched.partition_index;
         let holder = Holder { partition, term: fetched.current_leader.leader_epoch, owner };
         let receipt = |offset| Receipt::new(topic, holder, offset);
+        let first_deliveries =
+            FIRST_DELIVERIES.response_in(&fetched.unknown_tagged_fields).unwrap_or_default();
         let ranges = fetched.acquired_records.iter();
         let offsets =
             ranges.flat_map(|it| (it.first_offset..=it.last_offset).map(|at| (at, it.delivery_count)));
@@ -74,9 +79,13 @@ impl Acquired {
                 while records.next_if(|content| content.offset.as_i64() < offset).is_some() {}
 
                 if let Some(content) = records.next_if(|content| content.offset.as_i64() == offset) {
+                    let first =
+                        first_deliveries.iter().find(|(offsets, _)| offsets.contains(&content.offset));
+                    let first_delivery_ms = first.map(|(_, time_ms)| *time_ms);
+
                     let message = Message { partition, content };
                     self.bytes += message.size();
-                    self.jobs.push(Job { message, receipt: receipt(offset), deliveries });
+                    self.jobs.push(Job { message, receipt: receipt(offset), deliveries, first_delivery_ms });
                 } else {
                     self.unreadable.get_or_insert((partition, offset));
                     // This counts as a delivery, or the record would block its partition forever.

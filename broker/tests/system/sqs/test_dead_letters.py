@@ -8,6 +8,7 @@ from .clients import client, counts
 from .steps import WITHIN, arn, bodies, create, delete, fail, receive, release, send
 
 LARGEST = 1_048_576
+FIRST_RECEIVE = "ApproximateFirstReceiveTimestamp"
 COLOUR = {"colour": {"DataType": "String", "StringValue": "red"}, "size": {"DataType": "Number", "StringValue": "7"}}
 
 
@@ -41,6 +42,8 @@ def test_a_dead_letter_keeps_its_message(node, sqs):
 
         attributes = message["Attributes"]
         assert attributes["SentTimestamp"] == sent["Attributes"]["SentTimestamp"]
+        # A redriven message starts again.
+        assert (attributes[FIRST_RECEIVE] == sent["Attributes"][FIRST_RECEIVE]) == (source is not None)
         assert (attributes["ApproximateReceiveCount"], attributes.get("DeadLetterQueueSourceArn")) == (receives, source)
 
     check(*fail(sqs, middle), "3", arn("first"))

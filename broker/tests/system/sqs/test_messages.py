@@ -300,3 +300,38 @@ def test_without_a_majority_a_receive_is_empty_and_changes_get_status_503(start_
     for change in changes:
         with refused("ServiceUnavailable", 503):
             change.result()
+
+
+def test_a_message_keeps_the_time_of_its_first_receive(sqs):
+    for name in ("jobs", "jobs.fifo"):
+        url = create(sqs, name)
+        first_times = {}
+
+        # Each round receives a new message together with the earlier ones.
+        for count, body in enumerate("abc", 1):
+            send(sqs, url, body)
+            messages = receive(sqs, url, count)
+            for message in messages:
+                time_ms = int(message["Attributes"]["ApproximateFirstReceiveTimestamp"])
+                assert first_times.setdefault(message["Body"], time_ms) == time_ms
+                assert time_ms >= int(message["Attributes"]["SentTimestamp"])
+            release(sqs, url, messages)
+
+        assert first_times["a"] < first_times["c"]
+
+
+def test_the_trace_of_a_request_reaches_the_worker_unless_the_message_has_its_own(sqs):
+    url = create(sqs, "jobs")
+    trace = "Root=1-67000000-0123456789abcdef01234567;Sampled=1"
+
+    def add_trace(request, **_):
+        request.headers["X-Amzn-Trace-Id"] = trace
+
+    sqs.meta.events.register("before-sign.sqs", add_trace)
+
+    assert "MD5OfMessageSystemAttributes" not in sqs.send_message(QueueUrl=url, MessageBody="single")
+    own = {"Id": "b", "MessageBody": "own", "MessageSystemAttributes": {"AWSTraceHeader": _text("Root=own")}}
+    sqs.send_message_batch(QueueUrl=url, Entries=[{"Id": "a", "MessageBody": "entry"}, own])
+
+    traces = {message["Body"]: message["Attributes"]["AWSTraceHeader"] for message in receive(sqs, url, 3)}
+    assert traces == {"single": trace, "entry": trace, "own": "Root=own"}

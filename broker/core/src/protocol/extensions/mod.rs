@@ -38,6 +38,8 @@ pub const MERGED_LEASES: Extension<()> = Extension::new(10_009);
 pub const FOLLOWERS: Extension<()> = Extension::new(10_120);
 /// ShareFetch, or a partition with renewals: how long the locks last.
 pub const LOCK_DURATION: Extension<Millis<LOCK_MS_MAX>> = Extension::new(10_050);
+/// A partition of the response to such a ShareFetch: when the records were first delivered.
+pub const FIRST_DELIVERIES: Extension<(), Json<Vec<(Range<Offset>, i64)>>> = Extension::new(10_130);
 /// A partition with acknowledgements: the leader epoch in which the records were acquired.
 pub const LEASE_EPOCH: Extension<i32> = Extension::new(10_002);
 /// A partition with acknowledgements: the owner of the locks, in place of the member id.

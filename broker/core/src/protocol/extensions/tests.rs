@@ -65,6 +65,7 @@ fn every_extension_keeps_its_tag_and_its_bytes() {
     check(MERGED_LEASES, 10_009, "", "");
     check(FOLLOWERS, 10_120, "", "");
     check(LEASE_EPOCH, 10_002, [0, 0, 0, 3], "");
+    check(FIRST_DELIVERIES, 10_130, "", r#"[[{"start":7,"end":9},5]]"#);
     check(LOCK_OWNER, 10_052, "ann", "");
     check(RENEWAL_FORBIDDEN, 10_053, "", "");
     check(PREFER_EARLIEST, 10_008, "", "");

@@ -157,6 +157,8 @@ pub struct Acquired {
     pub batches: Vec<Bytes>,
     /// Whether this is the last delivery of a record, which must not share its response with others.
     pub is_alone: bool,
+    /// With an own lock duration: when this leader first delivered the records, in milliseconds since 1970.
+    pub first_deliveries: Vec<(Range<Offset>, i64)>,
 }
 
 impl Acquired {

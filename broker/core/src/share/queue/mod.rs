@@ -4,6 +4,7 @@ mod acknowledging;
 mod chosen_limits;
 mod due;
 mod failures;
+mod first_deliveries;
 mod held;
 mod holds;
 mod install;
@@ -30,6 +31,7 @@ use std::ops::Range;
 use raft_core::Time;
 use rangemap::RangeMap;
 
+use self::first_deliveries::FirstDeliveries;
 use self::held::Held;
 pub(super) use self::install::Installed;
 use self::limits::{Memory, Stop};
@@ -102,6 +104,7 @@ pub(super) struct Queue {
     /// From here on, the isolation level may decide what is delivered.
     pub(super) disputed_from: Offset,
     remembered: Remembered,
+    pub(super) first_deliveries: FirstDeliveries,
     unstored: UnstoredLocks,
     /// The serial of the last change that has one. See [`LockChange::serial`](super::LockChange::serial).
     lock_serial: u64,
@@ -138,6 +141,7 @@ impl Queue {
             expired_locks: 0,
             disputed_from: END,
             remembered: Remembered::new(ledger.recently_accepted.clone()),
+            first_deliveries: FirstDeliveries::default(),
             unstored: UnstoredLocks::default(),
             lock_serial: 0,
             order: None,
@@ -467,6 +471,10 @@ impl Queue {
             self.finish(&offsets);
             if !self.reasons.is_empty() {
                 self.reasons.remove(offsets.clone());
+            }
+            // A dead letter needs the time.
+            if !matches!(outcome, Outcome::Archiving(_)) {
+                self.first_deliveries.forget(&offsets);
             }
         }
 

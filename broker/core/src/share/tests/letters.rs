@@ -76,7 +76,8 @@ fn letters_have_kafkas_headers_and_a_copy_if_that_fits() {
     };
     let originals = BTreeMap::from([original(5, 10), original(6, 5_000), original(8, 1_900)]);
     let records = [5, 6, 7, 8].map(|at| (Offset::new(at), Cause::Exhausted(3))).to_vec();
-    let mut archiving = Archiving { of: Subscription { group: 7, reset: 1 }, records };
+    let mut archiving =
+        Archiving { of: Subscription { group: 7, reset: 1 }, records, first_deliveries: [].into() };
     let letters = DeadLetters {
         group: "workers",
         topic: "jobs",
@@ -135,7 +136,8 @@ fn a_letter_keeps_the_headers_of_its_job_if_they_fit_and_carries_the_reason() {
         };
         let job = read(builder::encode(Sequence { producer: -1, epoch: -1, first: -1 }, &[job]));
         let records = vec![(Offset::ZERO, Cause::Explained(1, "no such file".to_owned()))];
-        let mut archiving = Archiving { of: Subscription { group: 7, reset: 1 }, records };
+        let mut archiving =
+            Archiving { of: Subscription { group: 7, reset: 1 }, records, first_deliveries: [].into() };
         let letters = DeadLetters {
             group: "workers",
             topic: "jobs",
@@ -169,7 +171,8 @@ fn the_largest_message_keeps_its_parts_and_its_deliveries_along_a_chain_of_queue
     };
     let fail_in = |topic, job: Content, deliveries| {
         let records = vec![(job.offset, Cause::Exhausted(deliveries))];
-        let mut archiving = Archiving { of: Subscription { group: 7, reset: 1 }, records };
+        let mut archiving =
+            Archiving { of: Subscription { group: 7, reset: 1 }, records, first_deliveries: [].into() };
         let topic_id = TopicId::new(Uuid::max());
         let letters = DeadLetters {
             group: topic,
@@ -191,7 +194,10 @@ fn the_largest_message_keeps_its_parts_and_its_deliveries_along_a_chain_of_queue
     for (topic, attempts, deliveries) in [("first", 3, 3), ("second", 2, 5), ("third", 1, 6)] {
         job = fail_in(topic, job, attempts);
 
-        assert_eq!(LetterOrigin::of(job.headers()), Some(LetterOrigin { topic, deliveries }));
+        assert_eq!(
+            LetterOrigin::of(job.headers()),
+            Some(LetterOrigin { topic, deliveries, first_delivery_ms: None })
+        );
         assert!(job.key == message.key && job.value == message.value);
         assert!(job.headers().take(2).eq(message.headers()));
     }

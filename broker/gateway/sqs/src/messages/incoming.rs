@@ -50,9 +50,17 @@ pub(super) struct View<'a> {
     pub(super) names: &'a [String],
 }
 
+/// What the leader knows about the deliveries of a message from its queue.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Deliveries {
+    /// Includes the present delivery.
+    pub(super) count: i16,
+    pub(super) first_ms: Option<i64>,
+}
+
 impl View<'_> {
-    /// The message for the delivery with this number, from 1.
-    pub(super) fn show(&self, message: &Message, deliveries: i16, receipt_handle: String) -> Received {
+    /// The message as its worker gets it.
+    pub(super) fn show(&self, message: &Message, deliveries: Deliveries, receipt_handle: String) -> Received {
         let record = &message.content;
         let (body, encoding) = body_of(record);
 
@@ -77,7 +85,7 @@ impl View<'_> {
     fn system_attributes(
         &self,
         record: &Content,
-        deliveries: i16,
+        deliveries: Deliveries,
         id: &str,
     ) -> BTreeMap<&'static str, String> {
         if self.system_names.is_empty() {
@@ -92,7 +100,8 @@ impl View<'_> {
         let sent_ms = header(headers::SENT).and_then(|sent| sent.parse().ok());
         let sent_ms = sent_ms.unwrap_or(record.timestamp_ms.clamp(0, now_ms));
 
-        let count = earlier_deliveries.saturating_add(deliveries.unsigned_abs().into());
+        let count = earlier_deliveries.saturating_add(deliveries.count.unsigned_abs().into());
+        let first_ms = origin.and_then(|origin| origin.first_delivery_ms).or(deliveries.first_ms);
         let source = origin.as_ref().map(|origin| queue_arn(origin.topic)).filter(|arn| is_allowed(arn));
 
         // Frameworks expect both ids in every message of a FIFO queue, and a Kafka record may lack them.
@@ -105,7 +114,7 @@ impl View<'_> {
         let group = group.or_else(|| stand_in.map(str::to_owned));
 
         let all = [
-            ("ApproximateFirstReceiveTimestamp", Some(now_ms.to_string())),
+            ("ApproximateFirstReceiveTimestamp", Some(first_ms.unwrap_or(now_ms).to_string())),
             ("ApproximateReceiveCount", Some(count.to_string())),
             (TRACE_ATTRIBUTE, header(headers::TRACE).map(str::to_owned)),
             ("DeadLetterQueueSourceArn", source),
@@ -187,7 +196,8 @@ mod tests {
     fn received(record: NewRecord, names: &[&str]) -> Value {
         let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
         let view = View { queue: "jobs", is_fifo: true, system_names: &["All".to_owned()], names: &names };
-        json!(view.show(&Message { partition: 0, content: stored(record) }, 1, String::new()))
+        let deliveries = Deliveries { count: 1, first_ms: None };
+        json!(view.show(&Message { partition: 0, content: stored(record) }, deliveries, String::new()))
     }
 
     fn with_headers(headers: &[(&str, Option<&[u8]>)]) -> NewRecord {

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::entries::ENTRIES_MAX;
 use super::handle::Handles;
-use super::incoming::{Received, View};
+use super::incoming::{Deliveries, Received, View};
 use super::text::{invalid_value, seconds};
 use crate::call::Call;
 use crate::error::{Code, SqsError};
@@ -87,8 +87,10 @@ pub(crate) async fn receive(call: &Call, request: ReceiveRequest) -> Result<Rece
     turn.into_iter().for_each(|turn| call.keep_until_answered(turn));
     let handles = Handles::of(&call.gateway, topic.id);
     let view = View { queue: name, is_fifo: settings.is_fifo(), system_names: &system_names, names: &names };
-    let messages =
-        jobs.into_iter().map(|job| view.show(&job.message, job.deliveries, handles.write(job.receipt)));
+    let messages = jobs.into_iter().map(|job| {
+        let deliveries = Deliveries { count: job.deliveries, first_ms: job.first_delivery_ms };
+        view.show(&job.message, deliveries, handles.write(job.receipt))
+    });
     Ok(ReceiveResult { messages: messages.collect() })
 }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use broker_core::protocol::extensions::{
-    FOLLOWERS, JOB_QUERY, LIST_JOBS, LOCK_DURATION, LOCK_OWNER, MERGED_LEASES,
+    FIRST_DELIVERIES, FOLLOWERS, JOB_QUERY, LIST_JOBS, LOCK_DURATION, LOCK_OWNER, MERGED_LEASES,
 };
 use broker_core::record::Offset;
 use broker_core::service::share::{AcquireLimit, Acquired, NO_SESSION};
@@ -264,7 +264,7 @@ fn response(
                 all => all.concat().into(),
             };
 
-            let partition = PartitionData::default()
+            let mut partition = PartitionData::default()
                 .with_partition_index(key.1)
                 .with_error_code(error_code)
                 .with_error_message(message)
@@ -277,6 +277,11 @@ fn response(
                 )
                 .with_records(Some(batches))
                 .with_acquired_records(records.collect());
+            if !acquired.first_deliveries.is_empty() {
+                partition
+                    .unknown_tagged_fields
+                    .extend([FIRST_DELIVERIES.response(&acquired.first_deliveries)]);
+            }
             partitions.push((key, partition));
         };
 

@@ -403,7 +403,7 @@ impl Book {
     }
 
     /// The dead-letter topic has committed letters.
-    pub(crate) fn written(&mut self, Archiving { of, records }: &Archiving) {
+    pub(crate) fn written(&mut self, Archiving { of, records, .. }: &Archiving) {
         for (offset, cause) in records {
             let is_new = self.letters.insert((*of, *offset, cause.clone()));
             self.hit_if(!is_new, Mark::LetterRepeated);
