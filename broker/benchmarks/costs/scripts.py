@@ -150,9 +150,16 @@ EVERY_OPERATION = """
     sqs DeleteMessageBatch {"QueueUrl": "tasks", "Entries": [{"Id": "1", "ReceiptHandle": "$receipt"}]}
     sqs AddPermission {} => 400
     sqs RemovePermission {} => 400
-    sqs StartMessageMoveTask {} => 400
-    sqs CancelMessageMoveTask {} => 400
-    sqs ListMessageMoveTasks {} => 400
+    - sqs CreateQueue {"QueueName": "dead-$n"}
+    - sqs CreateQueue {"QueueName": "moved-$n", "Attributes": {"RedrivePolicy": \
+"{\\"deadLetterTargetArn\\": \\"arn:dead-$n\\", \\"maxReceiveCount\\": 1}"}}
+    - send dead-$n 100
+    sqs StartMessageMoveTask {"SourceArn": "arn:dead-$n", "DestinationArn": "arn:moved-$n", \
+"MaxNumberOfMessagesPerSecond": 1}
+    sqs ListMessageMoveTasks {"SourceArn": "arn:dead-$n"}
+    sqs CancelMessageMoveTask {"TaskHandle": "$task"}
+    - sqs DeleteQueue {"QueueUrl": "dead-$n"}
+    - sqs DeleteQueue {"QueueUrl": "moved-$n"}
 
     - open_transaction teller transfers
     flotilla transaction list

@@ -39,7 +39,11 @@ MAX_ACLS = 100
 # A node is quiet if it uses less than a tenth of a core for this many seconds.
 QUIET = 0.002
 # These variables hold the first match in the latest answer that has a match.
-CAPTURES = {"receipt": r'"(?:receipt|ReceiptHandle)": ?"([^"]+)"', "key": r'"access_key_id": ?"([^"]+)"'}
+CAPTURES = {
+    "receipt": r'"(?:receipt|ReceiptHandle)": ?"([^"]+)"',
+    "key": r'"access_key_id": ?"([^"]+)"',
+    "task": r'"TaskHandle": ?"([^"]+)"',
+}
 
 
 class StepFailed(Exception):

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_core::record::MAX_BATCH_BYTES;
+use manager_metadata::configs::sqs;
 use manager_metadata::configs::table::{self, TOPIC_CONFIGS};
 
 use crate::inventory::{Configs, Topic};
@@ -25,8 +26,9 @@ const EFFECTIVE: [&str; 14] = [
     "segment.ms",
 ];
 
-/// These describe the replicas of one cluster, or where its topic came from. They are neither copied nor deleted.
-pub(crate) const LOCAL: [&str; 6] = [
+/// These describe the replicas or the tasks of one cluster, or where its topic came from. They are neither copied nor deleted.
+pub(crate) const LOCAL: [&str; 7] = [
+    sqs::MOVE_TASKS.name,
     table::LINK_PROBLEMS.name,
     table::LINK_SOURCE.name,
     table::ORIGIN.name,

@@ -223,6 +223,8 @@ impl Broker {
         tasks.spawn("retention", retention::run(client.clone(), registry, FinishedJobs::new(&own_gateway)));
         tasks.spawn("stopping brokers", completion::keep_noting_brokers(backend.clone()));
         tasks.spawn("share-partitions", backend.clone().keep_share_partitions());
+        let move_tasks = broker_gateway_sqs::run_move_tasks(own_gateway.clone(), client.view().clone());
+        tasks.spawn("message move tasks", move_tasks);
         tasks.spawn("log cleaner", cleaner.clone().run());
         tasks.spawn("replication throttles", crate::replicas::throttles::run(client.clone()));
         tasks.spawn("membership changes", members::run(client.clone(), backend.shares.clone()));

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use crate::call::Call;
 use crate::error::{Code, SqsError};
 use crate::messages;
-use crate::queues::{alter, create, delete, describe, list, permissions, tags};
+use crate::queues::{alter, create, delete, describe, list, move_tasks, permissions, tags};
 use crate::wire::Exchange;
 
 /// Runs the action of a request, and returns the body of the response.
@@ -40,10 +40,9 @@ pub(crate) async fn dispatch(call: &Call, exchange: Exchange) -> Result<Vec<u8>,
         "ListQueueTags" => run(call, exchange, tags::list_queue_tags).await,
         "AddPermission" => run(call, exchange, permissions::add_permission).await,
         "RemovePermission" => run(call, exchange, permissions::remove_permission).await,
-        "StartMessageMoveTask" | "CancelMessageMoveTask" | "ListMessageMoveTasks" => Err(SqsError::new(
-            Code::UnsupportedOperation,
-            "move tasks are not supported: send dead letters again with `flotilla queue redrive`",
-        )),
+        "StartMessageMoveTask" => run(call, exchange, move_tasks::start).await,
+        "ListMessageMoveTasks" => run(call, exchange, move_tasks::list).await,
+        "CancelMessageMoveTask" => run(call, exchange, move_tasks::cancel).await,
         other => Err(SqsError::new(
             Code::InvalidAction,
             format!("The action {other} is not valid for this endpoint."),

@@ -52,6 +52,7 @@ codes! {
     QueueNameExists = BAD_REQUEST, "QueueAlreadyExists";
     ReceiptHandleIsInvalid = BAD_REQUEST;
     RequestThrottled = FORBIDDEN;
+    ResourceNotFoundException = NOT_FOUND;
     TooManyEntriesInBatchRequest = BAD_REQUEST, "AWS.SimpleQueueService.TooManyEntriesInBatchRequest";
     UnsupportedOperation = BAD_REQUEST, "AWS.SimpleQueueService.UnsupportedOperation";
 

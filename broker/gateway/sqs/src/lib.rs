@@ -25,5 +25,6 @@ mod wire;
 pub use self::endpoint::{EMULATOR_HOSTS, Endpoint};
 pub use self::queues::declared::{DeclaredQueue, QueueList};
 pub use self::queues::initial::InitialQueues;
+pub use self::queues::move_tasks::run_move_tasks;
 #[cfg(any(test, feature = "testing"))]
 pub use self::wire::fuzz;

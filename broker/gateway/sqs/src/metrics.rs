@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use flotilla_ops::metrics::MetricsText;
 
 /// The values of the label. The last one stands for all actions that are not served.
-const ACTIONS: [&str; 19] = [
+const ACTIONS: [&str; 22] = [
+    "CancelMessageMoveTask",
     "ChangeMessageVisibility",
     "ChangeMessageVisibilityBatch",
     "CreateQueue",
@@ -15,6 +16,7 @@ const ACTIONS: [&str; 19] = [
     "GetQueueAttributes",
     "GetQueueUrl",
     "ListDeadLetterSourceQueues",
+    "ListMessageMoveTasks",
     "ListQueueTags",
     "ListQueues",
     "PurgeQueue",
@@ -22,6 +24,7 @@ const ACTIONS: [&str; 19] = [
     "SendMessage",
     "SendMessageBatch",
     "SetQueueAttributes",
+    "StartMessageMoveTask",
     "TagQueue",
     "UntagQueue",
     "other",

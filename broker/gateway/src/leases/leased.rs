@@ -113,7 +113,12 @@ mod tests {
                 value: Some(Bytes::from_static(b"56789")),
                 headers: Bytes::new(),
             };
-            Job { message: Message { partition: 2, content }, receipt, deliveries: 3 }
+            Job {
+                message: Message { partition: 2, content },
+                receipt,
+                deliveries: 3,
+                first_delivery_ms: None,
+            }
         };
         let empty = Leased { topic: "mail", names_queue: false, results: None, jobs: &[], lock_ms: None };
         assert_eq!(text(&empty), "{\"messages\":[]}\n");

@@ -10,7 +10,7 @@
 //! - `discard`: commits without sending.
 //! - `count`, `list`: the letters that await a redrive.
 //! - `by_id`: finds, redrives and discards the letters of jobs with given ids.
-//! - `queued`: replaces the position if the dead-letter topic is itself a queue.
+//! - `queued`: replaces the position if the dead-letter topic is itself a queue. `moving` empties such a queue.
 //! - `shared`: the locks that the clones of [`Queues`](crate::Queues) share.
 
 mod by_id;
@@ -22,6 +22,7 @@ mod index;
 mod letter;
 mod list;
 mod mailbox;
+mod moving;
 mod named;
 mod outbox;
 mod plan;
@@ -42,6 +43,7 @@ pub use self::cursor::clamped;
 pub(crate) use self::discard::LetterDiscard;
 pub use self::list::{FailedJob, FailedJobs, RedriveStatus};
 pub use self::mailbox::Mailbox;
+pub use self::moving::{Extent, Move, Step};
 pub(crate) use self::read::read;
 pub use self::steps::Redrive;
 use crate::id::JobId;

@@ -42,17 +42,25 @@ impl Queues {
             check_exists(&mailbox, letter).await?;
         }
 
-        let (mut outbox, delay_ms) = self.outbox(target).await?;
-        outbox.follows_ids =
-            group == topic && target == topic && (!outbox.reuses_ids || self.knows_reused_ids().await?);
+        let (outbox, delay_ms) = self.outbox_for(wanted).await?;
         if target == topic && !force {
             self.check_only_reader(group, topic).await?;
         }
-        outbox.is_ordered = outbox.partitions() > 1 && self.may_be_ordered(wanted).await?;
 
         let mut redrive = Redrive::new(wanted, mailbox, outbox, delay_ms, turn);
         wanted.letter.map_or(Ok(()), |letter| redrive.choose(&[letter]))?;
         Ok(redrive)
+    }
+
+    /// Also returns how long the target delays its jobs, in milliseconds.
+    pub(super) async fn outbox_for(&self, wanted: RedriveRequest<'_>) -> Result<(Outbox, u64), RedriveError> {
+        let RedriveRequest { group, topic, target, .. } = wanted;
+
+        let (mut outbox, delay_ms) = self.outbox(target).await?;
+        outbox.follows_ids =
+            group == topic && target == topic && (!outbox.reuses_ids || self.knows_reused_ids().await?);
+        outbox.is_ordered = outbox.partitions() > 1 && self.may_be_ordered(wanted).await?;
+        Ok((outbox, delay_ms))
     }
 
     /// Whether every replica can tell a replacement from another job that reuses an id.
@@ -89,7 +97,6 @@ impl Queues {
         Ok(!list.gaps.is_empty() || list.groups.iter().any(may_order))
     }
 
-    /// Also returns how long the topic delays its jobs, in milliseconds.
     async fn outbox(&self, name: &str) -> Result<(Outbox, u64), RedriveError> {
         let topic = self.client.topic(name, IfAbsent::Fail).await?;
         let configs = self.client.configs(ConfigResource::Topic, name, Detail::Values).await?;

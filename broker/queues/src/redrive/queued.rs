@@ -62,6 +62,11 @@ impl Unfinished {
         self.all.gaps(&(0..end)).for_each(|finished| cursor.finish(finished));
     }
 
+    pub(super) fn count_before(&self, end: i64) -> u64 {
+        let ranges = self.all.iter().filter(|range| range.start < end);
+        ranges.map(|range| range.end.min(end).abs_diff(range.start)).sum()
+    }
+
     pub(super) fn contains(&self, offset: i64) -> bool {
         self.all.contains(&offset)
     }

@@ -15,8 +15,8 @@ use manager_metadata::{ManagerClient, Metadata};
 use raft_core::NodeId;
 use tokio::time::Instant;
 
-use super::ClusterBackend;
 use super::topic_errors::{read_error, request_error, settings_error};
+use super::{ClusterBackend, topic_rules};
 
 #[async_trait]
 impl Configs for ClusterBackend {
@@ -70,6 +70,7 @@ impl Configs for ClusterBackend {
                 let topic = metadata.topic(&name).ok_or_else(|| TopicError::Absent { name: name.clone() })?;
                 let before = metadata.topic_configs(topic);
                 let after = before.altered_later(&changes)?;
+                topic_rules::check_move_tasks(before, &after, &author)?;
                 if !before.is_tiered() {
                     metadata.check_bucket(&after)?;
                 }

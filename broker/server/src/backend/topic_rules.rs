@@ -3,6 +3,7 @@
 use broker_core::service::TopicError;
 use manager_metadata::configs::cluster::limits::MIN_REPLICATION_FACTOR;
 use manager_metadata::configs::table::ORIGIN;
+use manager_metadata::configs::{Author, sqs};
 use manager_metadata::{Metadata, TopicSettings};
 use uuid::Uuid;
 
@@ -17,6 +18,21 @@ pub(super) fn check_factor(
         return Err(TopicError::BelowMinimum { requested, least });
     }
     Ok(())
+}
+
+/// Refuses a move task that a client writes into the configs, because its destination would escape the ACLs. A task
+/// names the id of its topic, so the configs of a new topic cannot contain a valid task.
+pub(super) fn check_move_tasks(
+    before: &TopicSettings,
+    after: &TopicSettings,
+    author: &Author,
+) -> Result<(), TopicError> {
+    match after.own(&sqs::MOVE_TASKS) {
+        Some(tasks) if *author != Author::Node && before.own(&sqs::MOVE_TASKS) != Some(tasks) => {
+            Err(sqs::MOVE_TASKS.invalid(tasks, "the SQS action StartMessageMoveTask".to_owned()).into())
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Refuses a clone of a linked topic. It would be read-only, and would block the promotion of the link.

@@ -190,17 +190,12 @@ MANAGER = [
 ]
 
 # The endpoint refuses these actions for everyone.
-UNSUPPORTED_ACTIONS = {
-    "AddPermission",
-    "RemovePermission",
-    "StartMessageMoveTask",
-    "CancelMessageMoveTask",
-    "ListMessageMoveTasks",
-}
+UNSUPPORTED_ACTIONS = {"AddPermission", "RemovePermission"}
 
 
-def sqs_actions(queue: str, dead_letters: str, receipt: str) -> list[Action]:
-    """Requests about a queue, its dead-letter queue, and a message that was received from the queue."""
+def sqs_actions(queue: str, dead_letters: str, receipt: str, task: str) -> list[Action]:
+    """Requests about a queue, its dead-letter queue, a message that was received from the queue, and a move task."""
+    source = {"SourceArn": f"arn:aws:sqs:us-east-1:000000000000:{dead_letters}"}
     url = {"QueueUrl": queue}
     entry = {"Id": "1", "ReceiptHandle": receipt}
     policy = f'{{"deadLetterTargetArn": "arn:aws:sqs:us-east-1:000000000000:{dead_letters}", "maxReceiveCount": 1}}'
@@ -227,6 +222,10 @@ def sqs_actions(queue: str, dead_letters: str, receipt: str) -> list[Action]:
         Action("ChangeMessageVisibilityBatch", WORKER, url | {"Entries": [entry | {"VisibilityTimeout": 0}]}),
         Action("DeleteMessage", WORKER, url | {"ReceiptHandle": receipt}),
         Action("DeleteMessageBatch", WORKER, url | {"Entries": [entry]}),
+        # Move tasks
+        Action("ListMessageMoveTasks", Right.DESCRIBE_TOPICS, source),
+        Action("CancelMessageMoveTask", WORKER, {"TaskHandle": task}),
+        Action("StartMessageMoveTask", WORKER, source),
         # A superuser runs the actions in this order, so these two come last.
         Action("PurgeQueue", WORKER, url),
         Action("DeleteQueue", WORKER, url),

@@ -76,7 +76,7 @@ def test_every_operation_has_a_sample():
     assert sampled == set(operations())
 
     actions = botocore.session.get_session().get_service_model("sqs").operation_names
-    assert {it.name for it in sqs_actions("", "", "")} | UNSUPPORTED_ACTIONS == set(actions)
+    assert {it.name for it in sqs_actions("", "", "", "")} | UNSUPPORTED_ACTIONS == set(actions)
 
 
 def test_every_operation_refuses_a_user_who_lacks_a_right(start_nodes):
@@ -132,9 +132,10 @@ def test_every_sqs_action_refuses_a_user_who_lacks_a_right(start_nodes):
 
     root = signers["root"]
     receipt = store_sqs_secrets(root)
-    actions = sqs_actions(SQS_QUEUE, SQS_DEAD_LETTERS, receipt)
+    task = start_slow_move_task(root)
+    actions = sqs_actions(SQS_QUEUE, SQS_DEAD_LETTERS, receipt, task)
     # A refusal must not tell whether the queue exists.
-    on_absent_queues = sqs_actions("absent", "absent-too", receipt)
+    on_absent_queues = sqs_actions("absent", "absent-too", receipt, task)
 
     def describe():
         attributes = root.call("GetQueueAttributes", {"QueueUrl": SQS_QUEUE, "AttributeNames": ["All"]})
@@ -189,6 +190,20 @@ def store_sqs_secrets(root):
         root.call("SendMessage", {"QueueUrl": SQS_QUEUE, "MessageBody": SECRET})
     [message] = root.call("ReceiveMessage", {"QueueUrl": SQS_QUEUE, "WaitTimeSeconds": 20})["Messages"]
     return message["ReceiptHandle"]
+
+
+def start_slow_move_task(root):
+    """Returns the handle of a task that outlasts the test, and that has queues of its own."""
+    source, destination = (f"arn:aws:sqs:us-east-1:000000000000:{name}" for name in ("moved-from", "moved-to"))
+    policy = json.dumps({"deadLetterTargetArn": source, "maxReceiveCount": 5})
+    root.call("CreateQueue", {"QueueName": "moved-from"})
+    root.call("CreateQueue", {"QueueName": "moved-to", "Attributes": {"RedrivePolicy": policy}})
+
+    entries = [{"Id": str(number), "MessageBody": "text"} for number in range(10)]
+    for _ in range(30):
+        root.call("SendMessageBatch", {"QueueUrl": "moved-from", "Entries": entries})
+    task = {"SourceArn": source, "DestinationArn": destination, "MaxNumberOfMessagesPerSecond": 1}
+    return root.call("StartMessageMoveTask", task)["TaskHandle"]
 
 
 def store_secrets(nodes, root):

@@ -8,6 +8,8 @@ from http.client import HTTPConnection
 from urllib.parse import urlencode
 from xml.etree import ElementTree
 
+from until import until
+
 MIB = 1 << 20
 NAMESPACES = {"": "http://queue.amazonaws.com/doc/2012-11-05/"}
 QUEUE = "/000000000000/jobs"
@@ -118,6 +120,16 @@ def test_the_older_protocol_serves_every_action(node):
         assert outcomes.texts(f"{action}ResultEntry/Id") == ["a"]
         assert outcomes.texts("BatchResultErrorEntry/Code") == ["ReceiptHandleIsInvalid"]
 
+    source = {"SourceArn": "arn:aws:sqs:us-east-1:000000000000:dead"}
+    node.run("queue", "send", "dead", *range(100))
+    started = call("StartMessageMoveTask", source | {"DestinationArn": "arn:jobs", "MaxNumberOfMessagesPerSecond": 1})
+    [handle] = started.texts("StartMessageMoveTaskResult/TaskHandle")
+    tasks = call("ListMessageMoveTasks", source | {"MaxResults": 10})
+    assert tasks.texts("ListMessageMoveTasksResult/ListMessageMoveTasksResultEntry/TaskHandle") == [handle]
+    assert (tasks.texts("Status"), tasks.texts("ApproximateNumberOfMessagesToMove")) == (["RUNNING"], ["100"])
+    assert call("CancelMessageMoveTask", {"TaskHandle": handle}).texts("ApproximateNumberOfMessagesMoved")
+    until("the task has ended", lambda: call("ListMessageMoveTasks", source).texts("Status") == ["CANCELLED"], 60)
+
     call("PurgeQueue", {})
     empty = call("ReceiveMessage", {})
     assert (empty.texts("ReceiveMessageResult"), empty.texts("Message")) == ([""], [])
@@ -155,9 +167,8 @@ def test_a_refusal_has_the_protocol_of_its_request(start_node):
         assert call(node, "PurgeQueue", {}).error() == (400, "MissingParameter")
         assert call(node, "CreateQueue", {}).error() == (400, "MissingParameter")
         assert call(node, "ReceiveMessage", {"WaitTimeSeconds": "x"}, QUEUE).error() == (400, "InvalidParameterValue")
-        for action, remedy in [("AddPermission", b"flotilla acl"), ("StartMessageMoveTask", b"flotilla queue redrive")]:
-            refusal = call(node, action, {}, QUEUE)
-            assert refusal.error()[1].endswith("UnsupportedOperation") and remedy in refusal.body
+        refusal = call(node, "AddPermission", {}, QUEUE)
+        assert refusal.error()[1].endswith("UnsupportedOperation") and b"flotilla acl" in refusal.body
 
     exists = _json(node, "CreateQueue", {"QueueName": "jobs", "Attributes": {"DelaySeconds": "5"}})
     assert exists.error() == (400, "QueueNameExists")

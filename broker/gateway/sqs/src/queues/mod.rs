@@ -1,7 +1,7 @@
 //! The actions on queues.
 //!
 //! - `queue`: finds a queue and its settings in the local metadata. The actions on messages use it too.
-//! - `create`, `delete`, `list`, `describe`, `alter`, `tags`, `permissions`: the actions.
+//! - `create`, `delete`, `list`, `describe`, `alter`, `tags`, `permissions`, `move_tasks`: the actions.
 //! - `declared`, `initial`: the queues that a node creates at its start.
 //! - `attributes`, `redrive_policy`: check what a client has written. `configs` turns that into configs.
 //!
@@ -16,6 +16,7 @@ pub(crate) mod delete;
 pub(crate) mod describe;
 pub(crate) mod initial;
 pub(crate) mod list;
+pub(crate) mod move_tasks;
 pub(crate) mod permissions;
 mod queue;
 mod redrive_policy;

@@ -3,8 +3,14 @@
 //! The older protocol repeats an element under a name in the singular, where JSON has a list or a map.
 
 /// The parameters that are numbers.
-pub(super) const NUMBERS: [&str; 5] =
-    ["DelaySeconds", "MaxNumberOfMessages", "MaxResults", "VisibilityTimeout", "WaitTimeSeconds"];
+pub(super) const NUMBERS: [&str; 6] = [
+    "DelaySeconds",
+    "MaxNumberOfMessages",
+    "MaxNumberOfMessagesPerSecond",
+    "MaxResults",
+    "VisibilityTimeout",
+    "WaitTimeSeconds",
+];
 
 /// A list or a map.
 #[derive(Debug)]
@@ -30,7 +36,7 @@ pub(super) const TAGS_OF_NEW_QUEUE: Collection = map("tags", "Tag", "Key");
 
 /// The first match of an element's name is the one for requests. `Successful` is missing, because the name of its
 /// elements depends on the action.
-pub(super) const COLLECTIONS: [Collection; 20] = [
+pub(super) const COLLECTIONS: [Collection; 21] = [
     list("Actions", "ActionName"),
     list("AWSAccountIds", "AWSAccountId"),
     list("AttributeNames", "AttributeName"),
@@ -44,6 +50,7 @@ pub(super) const COLLECTIONS: [Collection; 20] = [
     list("Messages", "Message"),
     list("QueueUrls", "QueueUrl"),
     list("queueUrls", "QueueUrl"),
+    list("Results", "ListMessageMoveTasksResultEntry"),
     list("StringListValues", "StringListValue"),
     list("TagKeys", "TagKey"),
     map("Attributes", "Attribute", "Name"),

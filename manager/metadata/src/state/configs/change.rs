@@ -111,7 +111,8 @@ impl ConfigChange {
     /// Whether it needs feature level 15.
     pub(in crate::state) fn needs_safe_queues(&self) -> bool {
         let name = self.name.as_str();
-        let mut of_topics = super::sqs::PROTECTIONS.into_iter().chain([&table::JOB_EXPIRY_MS]);
+        let mut of_topics =
+            super::sqs::PROTECTIONS.into_iter().chain([&table::JOB_EXPIRY_MS, &super::sqs::MOVE_TASKS]);
         self.operation != ConfigOperation::Delete
             && (of_topics.any(|config| config.name == name)
                 || super::group_table::OF_LEVEL_15.contains(&name))

@@ -81,6 +81,14 @@ pub const MODIFIED: ConfigDef = config(
     "Not in Kafka. When SQS's SetQueueAttributes last changed the queue, in seconds since 1970.",
 );
 
+/// `sqs.move.tasks`, which needs feature level 15. A broker runs these tasks with a node's rights.
+pub const MOVE_TASKS: ConfigDef = config(
+    "sqs.move.tasks",
+    None,
+    Syntax::List,
+    "Not in Kafka. The last message move tasks of an SQS dead-letter queue. Only brokers can set it.",
+);
+
 /// `sqs.policy`
 pub const POLICY: ConfigDef = config(
     "sqs.policy",

@@ -91,6 +91,7 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
     sqs::MANAGED_ENCRYPTION,
     sqs::MAX_MESSAGE_BYTES,
     sqs::MODIFIED,
+    sqs::MOVE_TASKS,
     sqs::POLICY,
     sqs::RECEIVE_WAIT_SECONDS,
     sqs::REDRIVE_ALLOW_ALL,

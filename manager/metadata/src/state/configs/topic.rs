@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::definition::{DEFAULT_RATIO, items, replica};
-use super::sqs::{PROTECTIONS, is_of_sqs};
+use super::sqs::{MOVE_TASKS, PROTECTIONS, is_of_sqs};
 use super::table::{self, TOPIC_CONFIGS};
 use super::{ClusterConfigs, ConfigChange, ConfigDef};
 use crate::state::{
@@ -129,7 +129,11 @@ impl TopicSettings {
 
     /// The feature level that can store these configs.
     pub fn level(&self) -> FeatureLevel {
-        if self.own(&table::JOB_EXPIRY_MS).is_some() || PROTECTIONS.iter().any(|it| self.own(it).is_some()) {
+        if PROTECTIONS
+            .into_iter()
+            .chain([&table::JOB_EXPIRY_MS, &MOVE_TASKS])
+            .any(|it| self.own(it).is_some())
+        {
             return FeatureLevel::SAFE_QUEUES;
         }
         if self.own(&table::JOB_ID_MAX_UNFINISHED).is_some() || self.has_sqs_configs() {
