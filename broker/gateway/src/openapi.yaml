@@ -1021,6 +1021,7 @@ paths:
     post:
       operationId: redrive
       summary: Resends the jobs of a share group's new dead letters. Repeat the request until `remaining` is 0
+      description: A dead-letter queue without a dead-letter topic of its own stands for all its source queues.
       x-access: >-
         `read` on the topic, the dead-letter topic, the group and the group `GROUP.redrive.TOPIC`, and `write` on the
         topic that gets the jobs

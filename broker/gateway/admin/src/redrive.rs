@@ -11,7 +11,7 @@ use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::offsets::consumer;
 use broker_gateway::query::Query;
-use broker_queues::redrive::{LetterId, RedriveError, RedriveRequest, position_group};
+use broker_queues::redrive::{LetterId, RedriveCounts, RedriveError, RedriveRequest, position_group};
 use manager_metadata::access::{Operation, Resource};
 use tokio::time::Instant;
 
@@ -47,11 +47,28 @@ pub(crate) async fn redrive(
     };
 
     gateway.check_reader(&principal, &topic, group)?;
-    gateway.check(&principal, Operation::Read, Resource::Group(&position_group(group, &topic)))?;
-    gateway.check(&principal, Operation::Write, Resource::Topic(target))?;
-    gateway.check_letter_remover(&principal, group).await?;
-    gateway.topic(&topic).await?;
-    gateway.topic(target).await?;
+    let sources = if group == topic { gateway.queues.redrive_sources(group).await } else { Vec::new() };
+    if !sources.is_empty() && !ids.is_empty() {
+        return Err(HttpError::invalid(format!(
+            "queue '{topic}' is a dead-letter queue, and a failed job has the id of its source: redrive that queue"
+        )));
+    }
+
+    let mut requests: Vec<_> = sources
+        .iter()
+        .map(|name| RedriveRequest {
+            group: name,
+            topic: name,
+            target: query.text("to").unwrap_or(name),
+            ..wanted
+        })
+        .collect();
+    if requests.is_empty() {
+        requests.push(wanted);
+    }
+    for &wanted in &requests {
+        check(&gateway, &principal, wanted).await?;
+    }
 
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
     let may_see = |group: &str| gateway.may(&principal, Operation::Describe, &Resource::Group(group));
@@ -62,28 +79,60 @@ pub(crate) async fn redrive(
         refusal(error)
     };
 
-    let (planned, most, remedy) = if ids.is_empty() {
-        (gateway.queues.plan_redrive(wanted).await, most, "and the next request continues the redrive")
-    } else {
-        let planned =
-            gateway.queues.plan_redrive_of(wanted, &ids, Some(Instant::now() + SEARCH_WITHIN)).await;
-        (planned, u64::MAX, "so list the failed jobs again")
+    let (most, remedy) = match ids.is_empty() {
+        true => (most, "and the next request continues the redrive"),
+        false => (u64::MAX, "so list the failed jobs again"),
     };
-    let mut redrive = planned.map_err(refused)?;
-    gateway.check(&principal, Operation::Read, Resource::Topic(redrive.dead_letter_topic()))?;
-    let deadline = Instant::now() + STEPS_WITHIN;
-    while Instant::now() < deadline {
-        match redrive.step(most).await {
-            Ok(true) => {}
-            Ok(false) => break,
-            Err(error) if redrive.may_have_sent() => {
-                let why = format!("some jobs may have been sent, {remedy}: {error}");
-                return Err(HttpError::new(StatusCode::GATEWAY_TIMEOUT, why));
+    let interrupted = |why: String| {
+        HttpError::new(StatusCode::GATEWAY_TIMEOUT, format!("some jobs may have been sent, {remedy}: {why}"))
+    };
+
+    let mut deadline = None;
+    let mut counts = RedriveCounts::default();
+    for (place, &wanted) in requests.iter().enumerate() {
+        let planned = match ids.is_empty() {
+            true => gateway.queues.plan_redrive(wanted).await,
+            false => gateway.queues.plan_redrive_of(wanted, &ids, Some(Instant::now() + SEARCH_WITHIN)).await,
+        };
+        let mut redrive = match planned {
+            // A single letter belongs to only one of the sources.
+            Err(RedriveError::NoSuchLetter { .. }) if place + 1 < requests.len() => continue,
+            Err(error) if counts.redriven > 0 => return Err(interrupted(refused(error).message)),
+            planned => planned.map_err(refused)?,
+        };
+        gateway.check(&principal, Operation::Read, Resource::Topic(redrive.dead_letter_topic()))?;
+
+        let deadline = *deadline.get_or_insert_with(|| Instant::now() + STEPS_WITHIN);
+        while Instant::now() < deadline {
+            match redrive.step(most.saturating_sub(counts.redriven)).await {
+                Ok(true) => {}
+                Ok(false) => break,
+                Err(error) if redrive.may_have_sent() || counts.redriven > 0 => {
+                    return Err(interrupted(error.to_string()));
+                }
+                Err(error) => return Err(refusal(error)),
             }
-            Err(error) => return Err(refusal(error)),
+        }
+
+        counts += redrive.counts();
+        if wanted.letter.is_some() {
+            break;
         }
     }
-    Ok(json(StatusCode::OK, &redrive.counts()))
+    Ok(json(StatusCode::OK, &counts))
+}
+
+/// Checks the caller's rights, and then that the topics exist.
+async fn check(gateway: &Admin, principal: &Principal, wanted: RedriveRequest<'_>) -> Result<(), HttpError> {
+    let RedriveRequest { group, topic, target, .. } = wanted;
+
+    gateway.check_reader(principal, topic, group)?;
+    gateway.check(principal, Operation::Read, Resource::Group(&position_group(group, topic)))?;
+    gateway.check(principal, Operation::Write, Resource::Topic(target))?;
+    gateway.check_letter_remover(principal, group).await?;
+
+    gateway.topic(topic).await?;
+    gateway.topic(target).await.map(drop)
 }
 
 /// The dead letter that the parameters `partition` and `offset` name.

@@ -11,9 +11,14 @@ use crate::queues::Queues;
 use crate::values::value;
 
 impl Queues {
-    /// The queues that send their dead letters to a topic, as far as the user may see them.
-    pub async fn dead_letter_sources(&self, topic: &str) -> Vec<String> {
+    /// The queues whose failed jobs a redrive of the queue `topic` sends instead of its own: those that send their dead
+    /// letters there, as far as the user may see them. Empty if the queue has a dead-letter topic itself.
+    pub async fn redrive_sources(&self, topic: &str) -> Vec<String> {
         let mut sources = Vec::new();
+        if !matches!(self.dead_letter_topic_of(topic).await, Ok(None)) {
+            return sources;
+        }
+
         for group in self.users_of(&[topic]).await.unwrap_or_default().groups {
             if is_queue(&group)
                 && self.dead_letter_topic_of(&group.name).await.is_ok_and(|it| it.as_deref() == Some(topic))

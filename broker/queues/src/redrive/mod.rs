@@ -120,6 +120,19 @@ pub struct RedriveCounts {
     pub delay_ms: u64,
 }
 
+impl std::ops::AddAssign for RedriveCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.redriven += other.redriven;
+        self.missing += other.missing;
+        self.uncertain += other.uncertain;
+        self.running += other.running;
+        self.skipped += other.skipped;
+        self.superseded += other.superseded;
+        self.remaining += other.remaining;
+        self.delay_ms = self.delay_ms.max(other.delay_ms);
+    }
+}
+
 /// Why dead letters were not sent.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "each message says what its fields are")]

@@ -129,7 +129,7 @@ pub enum JobQueueCommand {
     /// Send the failed jobs of a queue again. Each redrive continues where the last redrive stopped. For a held job,
     /// use `queue retry` instead.
     Redrive {
-        /// The queue's name.
+        /// The queue's name. A dead-letter queue without a dead-letter topic of its own stands for all its sources.
         name: String,
         /// Which jobs to send where.
         #[command(flatten)]

@@ -23,11 +23,7 @@ const DELAY: &str = "share.delivery.delay.ms";
 
 pub(crate) fn run(args: &RedriveArgs, out: &mut impl Write) -> Result<(), Failure> {
     let group = args.name.as_str();
-    args.topic.iter().chain(&args.options.to).try_for_each(|topic| check_topic_name(topic))?;
-    check_names(group, args.topic.as_deref().unwrap_or_default())
-        .map_err(|error| Failure::new(error.to_string()))?;
-
-    let queues = Queues::new(connect(&args.at)?);
+    let queues = check_and_connect(args)?;
     let topics = args.topic.clone().map_or_else(|| topics_of(&queues, group), |topic| Ok([topic].into()))?;
     if !args.options.jobs.is_empty() && topics.len() > 1 {
         return Err(Failure::new(format!(
@@ -35,20 +31,58 @@ pub(crate) fn run(args: &RedriveArgs, out: &mut impl Write) -> Result<(), Failur
         ))
         .hint("choose the topic with --topic"));
     }
+
+    let requests: Vec<_> = topics.iter().map(|topic| request(args, group, topic)).collect();
+    run_all(&queues, args, &requests, out)
+}
+
+/// `queue redrive`. The name of a dead-letter queue stands for all its sources.
+pub(crate) fn run_for_queue(args: &RedriveArgs, out: &mut impl Write) -> Result<(), Failure> {
+    let name = args.name.as_str();
+    let queues = check_and_connect(args)?;
+
+    let sources = queues.redrive_sources(name).wait();
+    let Some(first) = sources.first() else {
+        return run_all(&queues, args, &[request(args, name, name)], out);
+    };
+    if !args.options.jobs.is_empty() {
+        return Err(Failure::new(format!(
+            "queue '{name}' is a dead-letter queue, and a failed job has the id of its source"
+        ))
+        .hint(format!("name the source queue, as in `flotilla queue redrive {first} ID`")));
+    }
+
+    let requests: Vec<_> = sources.iter().map(|source| request(args, source, source)).collect();
+    run_all(&queues, args, &requests, out)
+}
+
+fn check_and_connect(args: &RedriveArgs) -> Result<Queues, Failure> {
+    args.topic.iter().chain(&args.options.to).try_for_each(|topic| check_topic_name(topic))?;
+    check_names(&args.name, args.topic.as_deref().unwrap_or_default())
+        .map_err(|error| Failure::new(error.to_string()))?;
+
+    Ok(Queues::new(connect(&args.at)?))
+}
+
+fn run_all(
+    queues: &Queues,
+    args: &RedriveArgs,
+    requests: &[RedriveRequest<'_>],
+    out: &mut impl Write,
+) -> Result<(), Failure> {
     if args.options.dry_run {
-        return list(&queues, args, &topics, out);
+        return list(queues, args, requests, out);
     }
 
     let mut shown = Vec::new();
-    for (place, topic) in topics.iter().enumerate() {
-        let wanted = request(args, topic);
+    for (place, &wanted) in requests.iter().enumerate() {
         let planned = match &args.options.jobs[..] {
             [] => queues.plan_redrive(wanted).wait(),
             ids => queues.plan_redrive_of(wanted, ids, None).wait(),
         };
         let planned = match planned {
-            // A single letter belongs to only one of the group's topics.
-            Err(RedriveError::NoSuchLetter { .. }) if place + 1 < topics.len() => continue,
+            // A single letter belongs to only one of the topics.
+            Err(RedriveError::NoSuchLetter { .. }) if place + 1 < requests.len() => continue,
             planned => planned.map_err(|error| failure(wanted, error))?,
         };
         let counts = redrive(planned, wanted, args.options.max.unwrap_or(u64::MAX))?;
@@ -56,7 +90,7 @@ pub(crate) fn run(args: &RedriveArgs, out: &mut impl Write) -> Result<(), Failur
         let RedriveCounts { redriven, missing, uncertain, running, skipped, remaining, delay_ms, .. } =
             counts;
         if args.at.json {
-            shown.push(json!({"topic": topic, "to": wanted.target, "redriven": redriven, "missing": missing, "skipped": skipped,
+            shown.push(json!({"topic": wanted.topic, "to": wanted.target, "redriven": redriven, "missing": missing, "skipped": skipped,
                               "remaining": remaining, "uncertain": uncertain, "delay-ms": delay_ms,
                               "running": running}));
         } else {
@@ -68,14 +102,14 @@ pub(crate) fn run(args: &RedriveArgs, out: &mut impl Write) -> Result<(), Failur
     }
 
     if args.at.json {
-        writeln!(out, "{}", json!({"group": group, "topics": shown}))?;
+        writeln!(out, "{}", json!({"group": args.name, "topics": shown}))?;
     }
     Ok(())
 }
 
-fn request<'a>(args: &'a RedriveArgs, topic: &'a str) -> RedriveRequest<'a> {
+fn request<'a>(args: &'a RedriveArgs, group: &'a str, topic: &'a str) -> RedriveRequest<'a> {
     RedriveRequest {
-        group: &args.name,
+        group,
         topic,
         target: args.options.to.as_deref().unwrap_or(topic),
         force: args.options.force,
@@ -87,16 +121,17 @@ fn request<'a>(args: &'a RedriveArgs, topic: &'a str) -> RedriveRequest<'a> {
 fn list(
     queues: &Queues,
     args: &RedriveArgs,
-    topics: &BTreeSet<String>,
+    requests: &[RedriveRequest<'_>],
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     let mut listed = Vec::new();
-    for topic in topics {
+    for &wanted in requests {
+        let RedriveRequest { group, topic, .. } = wanted;
         let found = match &args.options.jobs[..] {
-            [] => failed_jobs::find(queues, &args.name, topic, args.options.letter(), args.options.max),
-            ids => failed_jobs::find_by_id(queues, &args.name, topic, ids),
+            [] => failed_jobs::find(queues, group, topic, args.options.letter(), args.options.max),
+            ids => failed_jobs::find_by_id(queues, group, topic, ids),
         };
-        listed.push(found.map_err(|error| failure(request(args, topic), error))?);
+        listed.push(found.map_err(|error| failure(wanted, error))?);
     }
 
     if args.at.json {

@@ -5,7 +5,7 @@ use std::io::Write;
 
 use broker_core::service::share::JobState;
 use broker_queues::redrive::{Awaiting, FailedJob, LetterId, RedriveError};
-use broker_queues::{Changed, Job, JobId, Jobs, Paging, QueueError, Queues};
+use broker_queues::{Changed, Job, JobId, Jobs, Paging, QueueError};
 use flotilla_ops::input::time;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
@@ -16,7 +16,7 @@ use super::change::check_none;
 use super::jobs::{note_next_page, note_none};
 use super::{confirm, find_jobs};
 use crate::cli::args::Bootstrap;
-use crate::cli::connect::{Wait, client};
+use crate::cli::connect::Wait;
 use crate::cli::failure::Failure;
 use crate::cli::group::failed_jobs::{cell, reason_cell};
 
@@ -136,26 +136,6 @@ fn table(rows: &[Row]) -> Table {
         ]);
     }
     table
-}
-
-/// Refuses the redrive of a queue that only receives the dead letters of others, and names those queues.
-pub(super) fn check_is_source(name: &str, at: &Bootstrap) -> Result<(), Failure> {
-    let queues = Queues::new(client(at));
-    if !matches!(queues.dead_letter_topic_of(name).wait(), Ok(None)) {
-        return Ok(());
-    }
-
-    let sources = queues.dead_letter_sources(name).wait();
-    if sources.is_empty() {
-        return Ok(());
-    }
-
-    let commands: Vec<_> =
-        sources.iter().map(|source| format!("`flotilla queue redrive {source}`")).collect();
-    Err(Failure::new(format!(
-        "queue '{name}' is a dead-letter queue, and a redrive takes the name of the source queue"
-    ))
-    .hint(format!("run {}", commands.join(" or "))))
 }
 
 /// Discards these failed jobs, or all if there are no ids.

@@ -69,9 +69,8 @@ pub(super) fn run(command: JobQueueCommand) -> Result<(), Failure> {
         }
         JobQueueCommand::Redrive { name, options, at } => {
             check_exists(&name, &at)?;
-            failed::check_is_source(&name, &at)?;
             let args = RedriveArgs { topic: Some(name.clone()), name, options, at };
-            group::redrive::run(&args, out)?;
+            group::redrive::run_for_queue(&args, out)?;
             if args.options.jobs.is_empty() {
                 keys::hint_at_held(&args.name, &args.at);
             }

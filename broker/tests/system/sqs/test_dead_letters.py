@@ -143,6 +143,32 @@ def test_only_unfinished_dead_letters_are_failed_jobs(node, sqs):
     _wait_failed(node, "sms", [])
 
 
+def test_the_name_of_a_dead_letter_queue_redrives_all_its_sources(node, sqs):
+    letters = create(sqs, "failed")
+    sources = [create(sqs, name, "failed") for name in ("mail", "sms")]
+    send(sqs, letters, "direct")
+    for url in sources:
+        send(sqs, url, "a")
+
+    def fail_all():
+        for url in sources:
+            fail(sqs, url)
+        until("the dead letters arrive", lambda: counts(sqs, letters) == (3, 0, 0), WITHIN)
+
+    fail_all()
+    assert "redrive mail ID" in node.run("queue", "redrive", "failed", "0:0", check=False).stderr
+    assert [len(it["jobs"]) for it in node.json("queue", "redrive", "failed", "--dry-run")["topics"]] == [1, 1]
+    redriven = {it["topic"]: it["redriven"] for it in node.json("queue", "redrive", "failed")["topics"]}
+    assert redriven == {"mail": 1, "sms": 1}
+
+    # The message that no source has sent stays first in the queue, and must not use up the limit of each request.
+    fail_all()
+    for waiting in (2, 1):
+        node.post("/topics/failed/redrive?consumer=failed&max=1", b"")
+        assert counts(sqs, letters) == (waiting, 0, 0)
+    assert [counts(sqs, url) for url in sources] == [(1, 0, 0)] * 2
+
+
 def test_failing_messages_stay_in_their_queue_while_its_dead_letter_queue_is_deleted(node, sqs):
     for remove in (
         lambda url: sqs.delete_queue(QueueUrl=url),
