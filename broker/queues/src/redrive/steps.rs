@@ -32,6 +32,8 @@ pub struct Redrive {
     /// The [identities](Letter::identity) of the last letters.
     seen: HashSet<u64>,
     counts: RedriveCounts,
+    /// The skipped records that stay in a dead-letter queue, because they belong to others.
+    passed: u64,
     _turn: OwnedMutexGuard<()>,
 }
 
@@ -59,6 +61,7 @@ impl Redrive {
             delay_ms,
             seen: HashSet::new(),
             counts: RedriveCounts::default(),
+            passed: 0,
             _turn: turn,
         }
     }
@@ -98,9 +101,10 @@ impl Redrive {
     /// # Errors
     /// Take no further step then. The next redrive repeats the letters of this one.
     pub async fn step(&mut self, most: u64) -> Result<bool, RedriveError> {
-        // Uncertain and running letters do not count, because every redrive reads them again.
+        // Uncertain, running and passed letters do not count, because every redrive reads them again.
         let mut counts = self.counts;
-        let most = most.saturating_sub(counts.redriven + counts.missing + counts.skipped).min(STEP_LETTERS);
+        let done = counts.redriven + counts.missing + counts.skipped - self.passed;
+        let most = most.saturating_sub(done).min(STEP_LETTERS);
         let Some((partition, pending)) = self.pending().find(|(_, pending)| most > 0 && !pending.is_empty())
         else {
             return Ok(false);
@@ -163,6 +167,7 @@ impl Redrive {
 
         self.unread.entry(partition).and_modify(|unread| unread.remove(i64::MIN..found.end));
         self.counts = counts;
+        self.passed += if self.mailbox.is_queue { found.others } else { 0 };
         self.refusal.take().map_or(Ok(true), Err)
     }
 
