@@ -26,7 +26,7 @@ const EFFECTIVE: [&str; 14] = [
     "segment.ms",
 ];
 
-/// These describe the replicas or the tasks of one cluster, or where its topic came from. They are neither copied nor deleted.
+/// These describe one cluster's replicas or tasks, or where its topic came from. They are neither copied nor deleted.
 pub(crate) const LOCAL: [&str; 7] = [
     sqs::MOVE_TASKS.name,
     table::LINK_PROBLEMS.name,

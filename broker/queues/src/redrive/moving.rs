@@ -10,9 +10,10 @@ use broker_core::record::builder::NewRecord;
 use broker_core::record::named::DeduplicationId;
 use broker_core::record::{Content, Isolation, MAX_BATCH_BYTES};
 use broker_core::service::share::{JobQuery, JobState};
+use broker_core::share::Envelope;
 use serde::{Deserialize, Serialize};
 
-use super::letter::{Envelope, Letter};
+use super::letter::Letter;
 use super::mailbox::bounds_of;
 use super::outbox::Outbox;
 use super::queued::{self, Unfinished};
@@ -132,8 +133,8 @@ impl Move {
         Ok(Some(Step { partition, records, end }))
     }
 
-    /// Moves the jobs of a step. `target_of` gets the queue in which a job has failed, if the job names one, and returns
-    /// the job's target or why it has none. Any writer of the dead-letter queue can forge that name.
+    /// Moves the jobs of a step. `target_of` gets the queue in which a job has failed, if the job names one, and
+    /// returns the job's target or why it has none. Any writer of the dead-letter queue can forge that name.
     ///
     /// # Errors
     /// [`QueueError::Conflict`] at a job without a target, and [`QueueError::Redrive`] if a target refuses a job. After

@@ -90,9 +90,9 @@ fn run_all(
         let RedriveCounts { redriven, missing, uncertain, running, skipped, remaining, delay_ms, .. } =
             counts;
         if args.at.json {
-            shown.push(json!({"topic": wanted.topic, "to": wanted.target, "redriven": redriven, "missing": missing, "skipped": skipped,
-                              "remaining": remaining, "uncertain": uncertain, "delay-ms": delay_ms,
-                              "running": running}));
+            shown.push(json!({"topic": wanted.topic, "to": wanted.target, "redriven": redriven,
+                              "missing": missing, "skipped": skipped, "remaining": remaining,
+                              "uncertain": uncertain, "delay-ms": delay_ms, "running": running}));
         } else {
             report(wanted, counts, out)?;
         }
