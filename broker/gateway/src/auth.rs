@@ -26,17 +26,18 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::error::HttpError;
 use crate::gateway::Gateway;
 use crate::permits::ClientKey;
+use crate::verified_logins::VerifiedLogins;
 
 /// Checks logins, and logs denials.
-#[derive(Debug)]
 pub(crate) struct HttpAuth {
     authenticator: Authenticator,
     audit: Audit,
+    verified: VerifiedLogins,
 }
 
 impl HttpAuth {
     pub(crate) fn new(authenticator: Authenticator) -> Self {
-        Self { authenticator, audit: Audit::default() }
+        Self { authenticator, audit: Audit::default(), verified: VerifiedLogins::new() }
     }
 }
 
@@ -274,8 +275,17 @@ impl Gateway {
         let checked = match (tokens, credentials_of(value, "Bearer"), login) {
             (Some(tokens), Some(token), _) => tokens.check_token(token).await.map(|(user, _)| user),
             (_, _, Some(login)) => {
-                let decoys = Decoys::new(&self.backend.cluster().cluster_id);
-                passwords.check(login, access.clone(), decoys).await
+                let verified = &self.auth.verified;
+                let fingerprint = verified.fingerprint(from, value, login.user(), &access);
+                if verified.contains(fingerprint) {
+                    Ok(login.user().clone())
+                } else {
+                    let decoys = Decoys::new(&self.backend.cluster().cluster_id);
+                    passwords
+                        .check(login, access.clone(), decoys)
+                        .await
+                        .inspect(|_| verified.insert(fingerprint))
+                }
             }
             _ => {
                 let why = match session.subject_without_user() {

@@ -12,7 +12,7 @@
 //! - The crate in `admin/` has the endpoints that no record passes.
 //! - The crate in `sqs/` serves the same queues to clients of Amazon SQS. `admission` applies the limits to them.
 //! - `appending`, `named_appending`, `coalescing`: let requests share a batch.
-//! - `auth`: who sends a request, and what it may do.
+//! - `auth`: who sends a request, and what it may do. `verified_logins` spares repeated checks of a password.
 //! - `gateway` finds topics and leaders, `failed` gives each failure its status, and `long_polls` waits at the leaders.
 //! - `limits`, `permits`, `body`, `response`, `unsent_lists`: keep one client from taking the memory of all.
 #![forbid(unsafe_code)]
@@ -46,6 +46,7 @@ mod scheduling;
 mod search;
 mod shown;
 mod unsent_lists;
+mod verified_logins;
 mod waiters;
 
 use std::io;
