@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{Configuration, GroupId, NodeId, Raft, Time};
+use raft_core::{Configuration, DiskId, GroupId, NodeId, Raft, Time};
 use raft_net::log_machine::{GroupSpec, Outcome};
 use raft_net::sans_io::{Frame, Limits, Node, NodeOptions, Output, Ticket};
 use raft_net::simulation::Mutant;
@@ -25,8 +25,10 @@ const RECORD_INTERVAL: u64 = 20;
 const SECOND: u64 = 1_000;
 /// The most syncs in series that a write may wait for.
 const MOST_SYNCS: u64 = 10;
-/// The end of a fold syncs two sets of segments, the checkpoint, and its directory. Other maintenances take one sync.
-const SYNCS_OF_CHECKPOINT: u64 = 4;
+/// The syncs in series on a node with many new logs. A maintenance syncs their segments and then their directories. The
+/// last step of a fold does so for all remaining logs, and then syncs the checkpoint and its directory.
+const SYNCS_OF_STEP: u64 = 2;
+const SYNCS_OF_LAST_STEP: u64 = 8;
 
 struct Process {
     node: Node,
@@ -152,6 +154,7 @@ impl Process {
         let sizes = raft_wal::Options {
             journal_bytes: 1 << 20,
             journaled_bytes: 2 << 10,
+            format_as: Some(DiskId::new(u128::from(id) + 1)),
             ..raft_wal::Options::default()
         };
         let (wal, recovered) = Wal::open(disk.clone(), Path::new("/data"), sizes).unwrap();
@@ -185,7 +188,7 @@ impl Process {
                 Output::Maintenance(work) => {
                     let before = self.checkpoint();
                     work.run(&*self.disk).unwrap();
-                    let syncs = if self.checkpoint() == before { 1 } else { SYNCS_OF_CHECKPOINT };
+                    let syncs = if self.checkpoint() == before { SYNCS_OF_STEP } else { SYNCS_OF_LAST_STEP };
                     self.maintenance = Some((work, millis + syncs * self.sync_time));
                 }
                 Output::Answer { ticket, outcome } => answers.push((ticket, outcome)),
@@ -227,7 +230,7 @@ fn syncs_in_series(requests: Vec<DiskRequest>) -> u64 {
 fn under_load(sync_time: u64, mutant: Option<Mutant>) -> Cluster {
     let mut cluster = Cluster::new(mutant);
     cluster.slow_down(sync_time);
-    cluster.produce(30 * SECOND);
+    cluster.produce(15 * SECOND);
     cluster
 }
 
@@ -269,9 +272,10 @@ fn without_measuring_its_disk_a_node_stalls_under_that_load() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_cluster_keeps_its_leaders_once_it_knows_that_all_syncs_take_seconds() {
     let mut cluster = under_load(2 * SECOND, None);
-    cluster.produce(10 * SECOND);
+    cluster.produce(25 * SECOND);
     let before = (cluster.max_term(), cluster.failed_writes);
 
     cluster.slowest_write = 0;

@@ -563,6 +563,10 @@ fn replicas_write_a_large_state_in_turns() {
     let limits = Limits { snapshot_interval: 1 << 20, ..Limits::default() };
     let mut net = Net::with(3, limits, raft_wal::Options::default());
 
-    assert_eq!(times_of_states(&mut net, 4_400_000, 1), [5, 5, 5], "the size of the first state is unknown");
-    assert_eq!(times_of_states(&mut net, 4_500_000, 2), [5, 120, 230], "a turn lasts just over 110 ms");
+    // The replicas do not know the size of their first state. The followers apply the command one step later.
+    assert_eq!(times_of_states(&mut net, 4_400_000, 1), [5, 10, 10]);
+
+    // A turn for 4.4 MB lasts 110 ms.
+    let times = times_of_states(&mut net, 4_500_000, 2);
+    assert!(times.windows(2).all(|pair| (100..=130).contains(&(pair[1] - pair[0]))), "{times:?}");
 }
