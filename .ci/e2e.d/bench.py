@@ -27,6 +27,7 @@ import bench_moves  # noqa: E402
 import bench_network  # noqa: E402
 import bench_queue  # noqa: E402
 import bench_scheduled  # noqa: E402
+import bench_slow_syncs  # noqa: E402
 import bench_sqs  # noqa: E402
 import bench_start  # noqa: E402
 import bench_topics  # noqa: E402
@@ -121,6 +122,7 @@ def main():
     words.add_argument("--at-scale", type=int, metavar="N", help="only measure the loads of a large deployment, in N rounds; see below")
     words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start, --topics, --jobs, --scheduled, --cuts or --at-scale: also measure the program flotilla in DIR")
     words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
+    words.add_argument("--slow-syncs", type=int, metavar="N", help="only measure the slowest write while all syncs take 0.1 to 0.8 s, in N rounds")
     words.add_argument(
         "--network", type=int, metavar="N", help="only produce over limited links, beside Apache Kafka and plain TCP, in N rounds; needs root, Java and Maven"
     )
@@ -186,6 +188,9 @@ def main():
     if given.moves:
         say(machine)
         return bench_moves.measure(given.moves, given.mbit or [10, 100, 400], given.parts)
+    if given.slow_syncs:
+        say(machine)
+        return print(bench_slow_syncs.measure(given.slow_syncs))
     if given.links:
         say(machine)
         return print(bench_links.measure(given.links, given.scale))

@@ -184,9 +184,9 @@ class Bench:
 
         p99 = _p99(ours)
         other_p99 = _p99(theirs)
-        is_met = p99 <= max(2 * other_p99, other_p99 + 20)
+        is_met = p99 <= max(2 * other_p99, other_p99 + 10)
         what = f"produce p99 of another topic {when}: ms"
-        return Row(what, [p99], "at most 2, or 20 ms more", is_met, "no scheduled jobs", [other_p99])
+        return Row(what, [p99], "at most 2, or 10 ms more", is_met, "no scheduled jobs", [other_p99])
 
     def _failover_row(self, what: str, is_ordered: bool) -> Row:
         with site() as at:
