@@ -1,5 +1,6 @@
 """Measures the SQS endpoint beside our HTTP API and ElasticMQ. queue_loads/README.md has the method."""
 
+import os
 import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager
@@ -9,6 +10,7 @@ from jobs.program import program
 from paired import warmup
 from paired.loads import Sample
 from paired.targets import HEAD, Row, ratio
+from queue_loads import pacing
 from queue_loads.crew import warm_briefly
 from queue_loads.elasticmq import ElasticMq
 from queue_loads.messages import CLIENTS, VISIBILITY_SECONDS, Cycle, Endpoint, MessageCrew, take_turns
@@ -16,19 +18,24 @@ from queue_loads.scheduled import Site
 from stage import Stage
 from system.harness.node import Node
 from system.harness.nodes import Nodes
+from system.sqs.clients import ISOLATED
 
-PARTS = ("http", "http-cluster", "elasticmq", "in-flight")
+PARTS = ("http", "http-cluster", "elasticmq", "in-flight", "fifo", "rate")
 FEW_IN_FLIGHT = 100
 MANY_IN_FLIGHT = 40_000
 # The most CPU time that SQS may take against our HTTP API, and many messages in flight against few.
 AGAINST_HTTP = 1.3
 AGAINST_FEW = 1.5
+# The least rate of one message group against ten groups, and the most by which a queue may miss its chosen rate.
+AGAINST_TEN_GROUPS = 0.8
+RATE_TOLERANCE = 0.05
 SQS_QUEUE = "sqs"
 
 
 def measure(seconds: float, rounds: int, warm: float, scale: float, parts: Collection[str]) -> str:
     """Returns a table of medians, with the least and the most in brackets. Each part starts its own servers."""
     program()
+    os.environ.update(ISOLATED)
     bench = Bench(seconds, rounds, warm, max(FEW_IN_FLIGHT, round(MANY_IN_FLIGHT * scale)))
     rows = []
     for part in (part for part in PARTS if part in parts):
@@ -85,6 +92,24 @@ class Bench:
         yield _limited(f"{what} a receive", receives[many], beside, receives[few], AGAINST_FEW)
         yield Row(f"{what} a message", _costs(ours), "", True, beside, _costs(theirs))
 
+    def fifo(self) -> Iterator[Row]:
+        rates: dict[int, list[float]] = {1: [], 10: []}
+        with _site(1) as at:
+            for turn in range(self._rounds):
+                for groups in (10, 1) if turn % 2 else (1, 10):
+                    rates[groups].append(pacing.fifo_rate(at.nodes[1], groups))
+
+        is_met = ratio(rates[1], rates[10]) >= AGAINST_TEN_GROUPS
+        what = "FIFO, one worker with batches, one group: messages/s"
+        yield Row(what, rates[1], f"at least {AGAINST_TEN_GROUPS}", is_met, "ten groups", rates[10])
+
+    def rate(self) -> Iterator[Row]:
+        for what, kills in (("without a fault", False), ("with the leader killed", True)):
+            rates = [_limited_rate(kills) for _ in range(self._rounds)]
+            is_met = all(abs(rate / pacing.RATE - 1) <= RATE_TOLERANCE for rate in rates)
+            target = f"within {RATE_TOLERANCE:.0%} in each round"
+            yield Row(f"--rate {pacing.RATE}/s, {what}: jobs/s", rates, target, is_met, "the limit", [pacing.RATE])
+
     def _beside_http(self, where: str, nodes: int) -> Iterator[Row]:
         with (
             _site(nodes) as at,
@@ -134,6 +159,16 @@ def _http_crew(at: Site, client: str) -> AbstractContextManager[MessageCrew]:
     """The queue has the name of the client. Like a queue from CreateQueue, it has no fetch limit."""
     at.nodes.run("queue", "create", client, "--max-fetch=0", f"--lock={VISIBILITY_SECONDS}s")
     return _crew(_endpoint(at, at.leader(client)), client, client)
+
+
+def _limited_rate(kills_leader: bool) -> float:
+    with _site(3) as at:
+        at.nodes.run("queue", "create", SQS_QUEUE, f"--rate={pacing.RATE}/s", "--max-fetch=0")
+        at.nodes.run("queue", "send", SQS_QUEUE, *range(2 * pacing.RATE * pacing.WINDOW))
+
+        leader = at.leader(SQS_QUEUE)
+        others = [node for node in at.nodes.members.values() if node is not leader]
+        return pacing.limited_rate(others, SQS_QUEUE, leader.process.kill if kills_leader else lambda: None)
 
 
 def _endpoint(at: Site, node: Node) -> Endpoint:

@@ -72,6 +72,7 @@ EVERY_OPERATION = """
     broker GET /groups/mail
 
     flotilla queue create created-$n
+    flotilla queue create created-$n --rate 10/s --max-running 5
     flotilla queue delete created-$n --yes
     broker POST /queues {"name": "queued-$n"}
     - flotilla queue delete queued-$n --yes

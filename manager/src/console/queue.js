@@ -52,7 +52,7 @@ const argument = (name) => (/^\w[\w.-]*$/.test(name) ? name : "NAME");
 function heldBack({ held_back, stalled, at_blocked_limit, at_backoff_limit, at_memory_limit, at_lock_limit }) {
   if (at_lock_limit) {
     return (
-      `The limit on running jobs keeps ${count(held_back, "job")} waiting. Raise share.partition.max.record.locks ` +
+      `The limit on locks keeps ${count(held_back, "job")} waiting. Raise share.partition.max.record.locks ` +
       "under Configs, or make the workers hold fewer jobs."
     );
   }

@@ -119,7 +119,7 @@ def test_a_full_lock_table_is_a_stall(node, sqs, name):
     node.wait_problem("holds back 1 job", f"'{name}'", "raise the group's share.partition.max.record.locks")
     assert node.metric(f'flotilla_share_group_at_lock_limit{{group="{name}",topic="{name}"}}') == 1
     assert node.metric("flotilla_share_held_back_records") == 1
-    assert "is stalled: its limit on running jobs" in node.run("queue", "list").stderr
+    assert "is stalled: its limit on locks" in node.run("queue", "list").stderr
 
     delete(sqs, url, countdowns[0])
     assert receive(sqs, url)[0]["Body"] == "immediate"

@@ -40,7 +40,7 @@ impl ReadingLimit {
             Self::Backoff => "its limit on jobs that are in backoff or held",
             Self::Memory => "the broker's memory limit for delayed jobs",
             Self::Delayed => "its limit on delayed jobs",
-            Self::Locks => "its limit on running jobs",
+            Self::Locks => "its limit on locks",
         }
     }
 
