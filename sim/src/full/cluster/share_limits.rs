@@ -1,11 +1,18 @@
 //! How much the workers of share groups get: a rate, a limit on running jobs, and the followers of a job.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use broker_core::share::{PartitionLimits, SharePolicy};
+use broker_core::record::Offset;
+use broker_core::service::share::Acquired;
+use broker_core::share::{
+    Change, KeyHash, Ledger, LockChange, PartitionLimits, SharePolicy, StoredLock, Transition,
+};
 
+use super::Cluster;
 use super::share_steps::Running;
 use super::shares::Shares;
+use crate::full::app::shares::each;
 use crate::full::mutant::Mutant;
 use crate::full::workload::Feature;
 use crate::rng::{Rng, Stream};
@@ -46,6 +53,39 @@ pub(super) fn apply_mutant(policy: &mut SharePolicy, mutant: Option<Mutant>) {
         Some(Mutant::OneRunningJobTooMany) => *max_running = max_running.map(|most| most + 1),
         Some(Mutant::RateDoubled) => *interval = interval.map(|interval| interval / 2),
         _ => {}
+    }
+}
+
+/// For a mutant, gives the locks of followers a key that no record has.
+pub(super) fn forget_keys(ledger: &mut Ledger, followers: &BTreeSet<(u64, Offset)>, wall_ms: i64) {
+    let mut changes = Vec::new();
+
+    for (of, group) in ledger.groups() {
+        for (offsets, lock, own) in group.locks().with_deadlines() {
+            let Some(own) = own else { continue };
+            let lock = Some(StoredLock { key: Some(KeyHash::of(b"forgotten")), ..lock });
+
+            for offset in each(&offsets).filter(|offset| followers.contains(&(of.group, *offset))) {
+                // Higher than every serial of an earlier leader.
+                let serial = wall_ms.unsigned_abs() * 1_000_000 + changes.len() as u64;
+                let change = LockChange { serial, offsets: offset..offset.plus(1), lock };
+                changes.push(Change { of, transition: Transition::TimedLock(change, own) });
+            }
+        }
+    }
+    changes.iter().for_each(|change| ledger.apply(change));
+}
+
+impl Cluster {
+    /// For a mutant, removes the first record of a response if a later record has the same key.
+    pub(super) fn withhold_followed_job(&mut self, acquired: &mut Acquired) {
+        let records = self.oracle.model(self.shares.group()).records().expect("share groups keep them");
+        let mut keys =
+            acquired.records.iter().map(|it| records.original(it.offsets.start, false)?.key.as_ref());
+
+        if keys.next().flatten().is_some_and(|first| keys.any(|key| key == Some(first))) {
+            acquired.records.remove(0);
+        }
     }
 }
 

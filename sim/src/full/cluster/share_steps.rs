@@ -16,8 +16,8 @@ use broker_core::service::share::{
     SharePartition,
 };
 use broker_core::share::{
-    Change, Delay, DelayedJobs, KeyHash, Ledger, LockChange, Moment, Outcome, RecordState, ShareLeader,
-    ShareRuntime, StoredLock, Subscription, Transition,
+    Change, Delay, DelayedJobs, Ledger, LockChange, Moment, Outcome, RecordState, ShareLeader, ShareRuntime,
+    Subscription, Transition,
 };
 use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
 use raft_core::Time;
@@ -26,7 +26,7 @@ use tokio::sync::Semaphore;
 use super::Cluster;
 use super::share_delays::WEEK;
 use super::share_host::Leader;
-use super::share_limits::apply_mutant;
+use super::share_limits::{apply_mutant, forget_keys};
 use super::share_locks::PassedJob;
 use super::tasks::{Place, Then};
 use crate::full::app::shares::each;
@@ -111,24 +111,6 @@ fn drop_deadlines(ledger: &mut Ledger, mutant: Option<Mutant>, usual_ms: impl Fn
     changes.iter().for_each(|change| ledger.apply(change));
 }
 
-/// Gives the locks with own deadlines, which followers have, a key of no record.
-fn forget_keys(ledger: &mut Ledger, wall_ms: i64) {
-    let mut changes = Vec::new();
-
-    for (of, group) in ledger.groups() {
-        for (offsets, lock, own) in group.locks().with_deadlines() {
-            let Some(own) = own else { continue };
-            let serial = wall_ms.unsigned_abs() * 1_000_000 + changes.len() as u64;
-            let lock = Some(StoredLock { key: Some(KeyHash::of(b"forgotten")), ..lock });
-            changes.push(Change {
-                of,
-                transition: Transition::TimedLock(LockChange { serial, offsets, lock }, own),
-            });
-        }
-    }
-    changes.iter().for_each(|change| ledger.apply(change));
-}
-
 impl Cluster {
     /// The runtime on a host, which starts with the first request of its epoch.
     pub(super) fn share_runtime(&mut self, host: usize) -> Checked<Option<Running>> {
@@ -155,7 +137,7 @@ impl Cluster {
             let usual_ms = |group| now.wall_ms + known[group as usize].lock_duration.as_millis() as i64;
             drop_deadlines(&mut ledger, self.mutant, usual_ms);
             if self.mutant == Some(Mutant::InheritedFollowerFreesKey) {
-                forget_keys(&mut ledger, now.wall_ms);
+                forget_keys(&mut ledger, &self.shares.book.borrow().followers, now.wall_ms);
             }
 
             let has_locks = ledger.groups().any(|(_, group)| group.locks().iter().next().is_some());
@@ -321,11 +303,8 @@ impl Cluster {
                     delays.iter().any(|(at, delay)| delay.failures == 0 && at.contains(&first.offsets.start));
                 first.delivery_count += u16::from(is_scheduled);
             }
-            if it.mutant == Some(Mutant::FollowersWithoutFirstJob)
-                && with_followers
-                && acquired.records.len() > 1
-            {
-                acquired.records.remove(0);
+            if it.mutant == Some(Mutant::FollowersWithoutFirstJob) && !is_peek {
+                it.withhold_followed_job(&mut acquired);
             }
             it.note(host, "acquire", it.shares.partition, acquired.count(), || {
                 format!("{of:?} {owner:?} {:?}", acquired.records)

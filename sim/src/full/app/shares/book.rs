@@ -70,6 +70,8 @@ pub(crate) struct Book {
     ids: Ids,
     receipts: Receipts,
     rates: Rates,
+    /// The records whose last delivery was behind another record of their key, by the number of the group.
+    pub(crate) followers: BTreeSet<(u64, Offset)>,
     /// Whether the groups began with a limit on running jobs, and so may store any lock before its delivery.
     had_max_running: bool,
     /// The epoch in which a replacement has cancelled each record.
@@ -288,12 +290,20 @@ impl Book {
         // If a job began without an order and its record is gone, the leader cannot know its key.
         let rival = running
             .find(|((.., other), last)| has_same_key(*other) && (last.knows_key || !keys.is_gone(*other)));
-        let is_follower = rival.is_some_and(|((.., other), last)| *other > offset && last.knows_key);
+        let is_follower = rival.is_some_and(|((.., other), _)| self.followers.contains(&(of.group, *other)));
         demand!(rival.is_none(), if is_follower { X66 } else { X40 }, "while its key has the lock {rival:?}");
 
         let mut seen = BTreeSet::new();
         let has_passed =
             keys.unfinished_before(offset).filter_map(|at| keys.of(at)).any(|key| !seen.insert(key));
+        let follows =
+            keys.of(offset).is_some() && together.range(..offset).any(|at| keys.of(*at) == keys.of(offset));
+        if follows {
+            self.followers.insert((of.group, offset));
+        } else {
+            self.followers.remove(&(of.group, offset));
+        }
+
         self.hit_if(has_passed, Mark::KeyUnblocked);
         self.hit_if(has_unordered, Mark::OrderedWhileRunning);
         Ok(())
