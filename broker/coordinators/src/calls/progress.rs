@@ -1,5 +1,5 @@
-//! The encoding of [`ShareProgress`] between brokers: one list each with the fields of feature levels 9, 10, 12, 13,
-//! 14 and 15. An older broker does not send the later lists, and ignores them.
+//! The encoding of [`ShareProgress`] between brokers: one list for each group of fields. A broker of
+//! feature level 14 does not send the list of limits, and ignores it.
 
 use broker_core::service::share::ShareProgress;
 use manager_metadata::configs::DeliveryLimits;
@@ -10,6 +10,7 @@ type Delays = (u64, Option<i64>, bool, u64);
 type Setbacks = (u64, bool, bool, u64, Option<i64>, Option<i64>);
 type Order = (bool, u64, u64, bool, bool);
 type Holds = (u64, u64, u64, bool, bool, u64, bool, bool);
+type Lists = (Vec<Option<Counts>>, Vec<Delays>, Vec<Setbacks>, Vec<Order>, Vec<Holds>);
 type Limits = (DeliveryLimits, bool, bool);
 
 pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
@@ -47,24 +48,17 @@ pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
-    let (counts, rest): (Vec<Option<Counts>>, _) = postcard::take_from_bytes(bytes).ok()?;
-    let (delays, rest) = postcard::take_from_bytes::<Vec<Delays>>(rest).unwrap_or_default();
-    let mut delays = delays.into_iter();
-    let (setbacks, rest) = postcard::take_from_bytes::<Vec<Setbacks>>(rest).unwrap_or_default();
-    let mut setbacks = setbacks.into_iter();
-    let (orders, rest) = postcard::take_from_bytes::<Vec<Order>>(rest).unwrap_or_default();
-    let mut orders = orders.into_iter();
-    let (holds, rest) = postcard::take_from_bytes::<Vec<Holds>>(rest).unwrap_or_default();
-    let mut holds = holds.into_iter();
+    let ((counts, delays, setbacks, orders, holds), rest): (Lists, _) =
+        postcard::take_from_bytes(bytes).ok()?;
+    let mut details = delays.into_iter().zip(setbacks).zip(orders).zip(holds);
     let mut limits = postcard::from_bytes::<Vec<Limits>>(rest).unwrap_or_default().into_iter();
 
     let progress = |counts: Option<Counts>| {
         let (start_offset, [lag, locked, retried, archived, dead_lettered, archiving]) = counts?;
-        let (delayed, next_due_ms, is_at_delay_bound, oldest_waiting_ms) = delays.next().unwrap_or_default();
-        let (held_back, is_stalled, is_paused, dropped, last_dropped_ms, clock_ms) =
-            setbacks.next().unwrap_or_default();
-        let (is_ordered, blocked, blocked_ranges, is_at_blocked_limit, awaits_promotion) =
-            orders.next().unwrap_or_default();
+        let (((delays, setbacks), order), holds) = details.next()?;
+        let (delayed, next_due_ms, is_at_delay_bound, oldest_waiting_ms) = delays;
+        let (held_back, is_stalled, is_paused, dropped, last_dropped_ms, clock_ms) = setbacks;
+        let (is_ordered, blocked, blocked_ranges, is_at_blocked_limit, awaits_promotion) = order;
         let (
             oldest_blocked_ms,
             held,
@@ -74,7 +68,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
             behind_transaction,
             holds_failed,
             is_at_lock_limit,
-        ) = holds.next().unwrap_or_default();
+        ) = holds;
         let (limits, is_at_rate_limit, is_at_running_limit) = limits.next().unwrap_or_default();
         Some(ShareProgress {
             start_offset,
@@ -120,20 +114,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_of_level_9_come_first_and_are_enough() {
-        let old =
+    fn the_bytes_of_level_14_come_first_and_are_enough() {
+        let counts =
             ShareProgress { start_offset: Some(1), lag: 9, locked: 2, archiving: 3, ..Default::default() };
-        let new = ShareProgress { delayed: 4, next_due_ms: Some(5), oldest_waiting_ms: 6, ..old };
-        let (level_9, delays) = ([2, 0, 1, 1, 2, 9, 2, 0, 0, 0, 3], [1, 4, 1, 10, 0, 6]);
+        let new = ShareProgress { delayed: 4, next_due_ms: Some(5), oldest_waiting_ms: 6, ..counts };
+        let lists: [&[u8]; 5] = [
+            &[2, 0, 1, 1, 2, 9, 2, 0, 0, 0, 3],
+            &[1, 4, 1, 10, 0, 6],
+            &[1, 0, 0, 0, 0, 0, 0],
+            &[1, 0, 0, 0, 0, 0],
+            &[1, 0, 0, 0, 0, 0, 0, 0, 0],
+        ];
+        let level_14 = lists.concat();
+
         let bytes = postcard::to_allocvec(&encoded(&[None, Some(new)])).unwrap();
-        let level_13 = [&level_9[..], &delays, &[1, 0, 0, 0, 0, 0, 0], &[1, 0, 0, 0, 0, 0]].concat();
-        let level_14 = [&level_13[..], &[1, 0, 0, 0, 0, 0, 0, 0, 0]].concat();
         assert_eq!(bytes, [&level_14[..], b"\x01\x09unlimited\0\0\0"].concat());
         assert_eq!(decode(&level_14), Some(vec![None, Some(new)]));
-        assert_eq!(decode(&level_13), Some(vec![None, Some(new)]));
-        assert_eq!(decode(&[&level_9[..], &delays].concat()), Some(vec![None, Some(new)]));
         assert_eq!(decode(&bytes), Some(vec![None, Some(new)]));
-        assert_eq!(decode(&level_9), Some(vec![None, Some(old)]));
 
         let ordered = ShareProgress {
             is_ordered: true,

@@ -242,7 +242,7 @@ impl Setbacks {
     pub(crate) fn notices(&self) -> Vec<Finding> {
         let state = self.0.lock();
 
-        // Below feature level 12, only this broker's memory has the dropped records.
+        // The replicated state is read only now and then, so this broker's memory has the latest drops.
         let mut dropped = state.standing.dropped.clone();
         for ((_, why), loss) in state.recent.iter().filter(|((_, why), _)| *why != Setback::LockExpired) {
             let known = dropped.entry((loss.group.clone(), *why)).or_default();

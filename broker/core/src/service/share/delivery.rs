@@ -46,7 +46,7 @@ pub enum AcknowledgeType {
     Renew,
     /// No worker has seen it, so this delivery does not count. Kafka has no such type: the HTTP API sends it with [`NO_SESSION`].
     Return,
-    /// Deliver it again after [`Remarks::delay`], and do not count this delivery. It needs [`NO_SESSION`] and feature level 11.
+    /// Deliver it again after [`Remarks::delay`], and do not count this delivery. It needs [`NO_SESSION`].
     Postpone,
 }
 
@@ -75,7 +75,7 @@ pub struct Acknowledgements {
     pub remarks: Remarks,
 }
 
-/// What a worker over HTTP can add to its acknowledgements. Kafka has no such fields. They need feature level 10.
+/// What a worker over HTTP can add to its acknowledgements. Kafka has no such fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Remarks {
     /// How long a released or postponed record waits, in place of the group's backoff.
@@ -83,10 +83,10 @@ pub struct Remarks {
     /// Why a record is rejected or released, for its dead letter.
     pub reason: Option<String>,
     /// How long a renewed lock lasts, in place of the group's lock duration. The deadline is committed before the
-    /// response, and the lock expires without backoff. Needs feature level 14.
+    /// response, and the lock expires without backoff.
     pub lock: Option<Duration>,
     /// Whether acceptances and renewals apply to the record instead of the owner's lock. A renewal then fails only if
-    /// the record is neither locked nor available. An ordered group ignores this. Needs feature level 14.
+    /// the record is neither locked nor available. An ordered group ignores this.
     pub names_record: bool,
 }
 
@@ -102,7 +102,7 @@ impl Remarks {
 pub enum Purge {
     /// Those that wait for a worker or for their time.
     Waiting,
-    /// The locked records too. Needs feature level 14.
+    /// The locked records too.
     WithRunning,
 }
 
@@ -131,8 +131,7 @@ pub struct AcquireLimit {
     pub bytes: usize,
     /// Whether the response has no records yet. Its first batch may exceed `bytes`.
     pub is_first: bool,
-    /// How long the locks last, in place of the group's lock duration. They then expire without backoff. Needs feature
-    /// level 14.
+    /// How long the locks last, in place of the group's lock duration. They then expire without backoff.
     pub lock: Option<Duration>,
     /// Whether an ordered group adds the *followers* of a record, which are the next records of its key. The key stays
     /// blocked until all their locks have ended. Needs feature level 15.
@@ -246,12 +245,11 @@ pub trait SharePartition: Send + Sync + 'static {
     async fn purge(&self, scope: Purge) -> Result<u64, ShareError>;
 
     /// Makes delayed records due now, and gives the held records among the offsets another delivery. Returns their
-    /// number once that is committed. It needs feature level 13.
+    /// number once that is committed.
     async fn make_due(&self, jobs: &DelayedJobs) -> Result<u64, ShareError>;
 
     /// Moves the records that wait for a worker, for their time or for an operator forward to their state in another
-    /// cluster. Returns once that is committed, with `false` if the group has had room only for the first records. It
-    /// needs feature level 11.
+    /// cluster. Returns once that is committed, with `false` if the group has had room only for the first records.
     async fn install(&self, state: &QueueState) -> Result<bool, ShareError>;
 }
 

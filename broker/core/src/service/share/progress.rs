@@ -99,7 +99,7 @@ pub struct ShareProgress {
     pub awaits_promotion: bool,
     /// The unfinished records that were given up without a dead letter since the last reset, except cancelled jobs.
     pub dropped: u64,
-    /// When a record was last dropped, in milliseconds since 1970. `None` below feature level 12.
+    /// When a record was last dropped, in milliseconds since 1970.
     pub last_dropped_ms: Option<i64>,
     /// The leader's wall clock, which decides when records are due.
     pub clock_ms: Option<i64>,
