@@ -379,4 +379,19 @@ TARGETS = [
         """,
         has_pairs=True,
     ),
+    Comparison(
+        "dead letters",
+        sizes=(10, 100_000),
+        setup=f"{MAIL}\nfail mail $size",
+        limit=2,
+        script="""
+            flotilla queue list
+            flotilla queue describe mail
+            flotilla group describe mail
+            flotilla queue show mail $failed
+            flotilla queue discard mail $failed --yes
+            flotilla queue redrive mail $failed
+            - flotilla queue purge mail --yes
+        """,
+    ),
 ]
