@@ -157,7 +157,7 @@ fn mistakes_with_changing_topics_are_found() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn mistakes_with_redrives_are_found() {
-    assert_found(932_000_000_000, &[("m178", 0, "X65"), ("m179", 0, "X65")]);
+    assert_found(932_000_000_000, &[("m178", 0, "X65"), ("m179", 0, "X65"), ("m385", 0, "X50")]);
 }
 
 #[test]

@@ -40,7 +40,8 @@ fn every_extension_keeps_its_tag_and_its_bytes() {
         r#""is-stalled":true,"is-paused":true,"awaits-promotion":true,"dropped":1,"last-dropped-ms":1,"clock-ms":1,"#,
         r#""is-ordered":true,"holds-failed":true,"blocked":1,"blocked-ranges":1,"is-at-blocked-limit":true,"#,
         r#""oldest-blocked-ms":1,"held":1,"in-backoff":1,"is-at-backoff-limit":true,"is-at-memory-limit":true,"#,
-        r#""behind-transaction":1,"is-at-lock-limit":true}"#,
+        r#""behind-transaction":1,"is-at-lock-limit":true,"limits":{"rate":"unlimited","max-running":null},"#,
+        r#""is-at-rate-limit":false,"is-at-running-limit":false}"#,
     );
     let jobs = concat!(
         r#"{"ranges":[{"offsets":{"start":7,"end":9},"state":"running","attempts":1,"due-ms":null,"#,

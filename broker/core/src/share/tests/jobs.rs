@@ -41,7 +41,7 @@ fn a_change_of_many_jobs_proposes_ranges_and_explains_each_job_that_it_leaves() 
         let stored = bench.view.log_start..bench.view.high_watermark;
         bench.leader.change_jobs(bench.of, &change, &stored).expect("the group").0
     };
-    let mut bench = Bench::new(&[1, 9_999], POLICY);
+    let mut bench = Bench::new(&[1, 10_000], POLICY);
     assert_eq!(bench.acquire(ANN, 1), [(0, 0, 1)]);
 
     let left = [(0, JOB_IS_RUNNING), (10_000, "the partition has no such record")];

@@ -241,7 +241,8 @@ fn one_entry_replaces_several_jobs_and_its_permit_covers_no_part_of_them() {
     assert!(log.commit(new.clone()));
     log.reload();
     let states = [0, 1, 2].map(|offset| log.record_state(offset));
-    assert_eq!(states, [RecordState::Cancelled, RecordState::Available(0), RecordState::Cancelled]);
+    // The group's start offset has passed the first job.
+    assert_eq!(states, [RecordState::Settled, RecordState::Available(0), RecordState::Cancelled]);
     assert_eq!(jobs.map(|job| log.first(job).map(|first| first.offset)), [3, 4, 5].map(Some));
     assert_eq!(log.machine.state().stored_replacements(&ids_of(&new), Some(NOW)), [0, 1, 2]);
 }
