@@ -1,5 +1,7 @@
 """The development image's start script and health check, without a container."""
 
+import http.client
+import json
 import os
 import socket
 import subprocess
@@ -7,15 +9,19 @@ import uuid
 from pathlib import Path
 
 import pytest
+import yaml
 
 from stage import binary, repository, run
-from system.harness.node import ready_line
+from system.harness.node import own_address, ready_line
+from system.sqs.clients import client
+from system.sqs.steps import bodies, fail, receive
 from until import until
 
 pytestmark = pytest.mark.needs("curl")
 
 WITHIN = 120
 SCRIPTS = repository() / "broker/flotilla/packaging/dev"
+EXAMPLES = repository() / "docs/deploy/testing"
 LISTENERS = "HTTP", "LISTEN", "MANAGER_LISTEN", "MANAGER_HTTP"
 
 
@@ -48,8 +54,8 @@ def _is_healthy(variables):
     return check.returncode == 0
 
 
-def _start(stage, variables):
-    node = stage.process("node", [SCRIPTS / "run"], env=variables).start()
+def _start(stage, variables, wrapper=()):
+    node = stage.process("node", [*wrapper, SCRIPTS / "run"], env=variables).start()
     until("the node is ready", lambda: ready_line(node), WITHIN)
     return node
 
@@ -99,3 +105,83 @@ def test_the_container_is_healthy_only_when_its_topics_exist(stage, container):
 
     listed = run([binary("flotilla"), "topic", "list", "--bootstrap", f"127.0.0.1:{port}"], check=True)
     assert len(listed.stdout.splitlines()[1:]) == 100
+
+
+def test_the_container_is_healthy_only_when_its_queues_exist(stage, container):
+    port = stage.port()
+    queues = ",".join(f"queue-{number}" for number in range(20))
+    variables = {**container, "KAFKA_LISTENERS": f"PLAINTEXT://127.0.0.1:{port}", "FLOTILLA_QUEUES": queues}
+
+    stage.process("node", [SCRIPTS / "run"], env=variables).start()
+    until("the container is healthy", lambda: _is_healthy(variables), WITHIN, every=0.01)
+
+    listed = run([binary("flotilla"), "topic", "list", "--bootstrap", f"127.0.0.1:{port}"], check=True)
+    assert len(listed.stdout.splitlines()[1:]) == 20
+
+
+def _compose(emulator, container):
+    """The service of the guide's file, its variables, and its address. Another loopback address is its network."""
+    text = (EXAMPLES / emulator / "compose.yaml").read_text()
+    assert text in (repository() / "docs/test-with-flotilla.md").read_text()
+    service = yaml.safe_load(text)["services"]["sqs"]
+
+    host = own_address()
+    variables = {name: value for name, value in container.items() if name != "FLOTILLA_HTTP"}
+    variables["KAFKA_LISTENERS"] = f"PLAINTEXT://{host}:9092"
+    variables.update((name, str(value)) for name, value in service.get("environment", {}).items())
+    return service, variables, f"{host}:{service['ports'][0].rsplit(':', 1)[1]}"
+
+
+def _get(address, path, host):
+    connection = http.client.HTTPConnection(address, timeout=WITHIN)
+    try:
+        connection.request("GET", path, headers={"Host": host})
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+    finally:
+        connection.close()
+
+
+def _check_queues_of_the_guide(sqs):
+    assert [url.rsplit("/", 1)[1] for url in sqs.list_queues()["QueueUrls"]] == ["failed", "mail", "orders.fifo"]
+    attributes = sqs.get_queue_attributes(QueueUrl="mail", AttributeNames=["All"])["Attributes"]
+    assert attributes["VisibilityTimeout"] == "120" and json.loads(attributes["RedrivePolicy"])["maxReceiveCount"] == 3
+    sqs.send_message(QueueUrl="orders.fifo", MessageBody="paid", MessageGroupId="ann")
+
+
+@pytest.mark.needs("root", "unshare")
+def test_the_compose_file_for_users_of_elasticmq(stage, container):
+    service, variables, address = _compose("elasticmq", container)
+    source, target, _ = service["volumes"][0].split(":")
+    mount = f'mount -t tmpfs none /opt && cp "$0" {target} && exec "$@"'
+    _start(stage, variables, ["unshare", "--mount", "sh", "-c", mount, EXAMPLES / "elasticmq" / source])
+
+    sqs = client(f"http://{address}")
+    _check_queues_of_the_guide(sqs)
+    assert sqs.list_queue_tags(QueueUrl="http://sqs:9324/queue/mail")["Tags"] == {"team": "billing"}
+    fail(sqs, "orders.fifo")
+    assert bodies(receive(sqs, "failed")) == ["paid"]
+
+    assert _get(address, "/health", "sqs:9324")[0] == 200
+    assert _get(address, "/queue/mail?Action=SendMessage&MessageBody=a", "sqs.shop.test:9324")[0] == 200
+    assert _get(address.replace(":9324", ":8001"), "/healthz", "sqs")[0] == 200
+
+
+def test_the_compose_file_for_users_of_localstack(stage, container):
+    _, variables, address = _compose("localstack", container)
+    stage.process("node", [SCRIPTS / "run"], env=variables).start()
+
+    # An application that waits only for the port finds its queues too.
+    until("the port is open", lambda: _get(address, "/healthz", "sqs"), WITHIN, every=0.01, ignoring=OSError)
+    _check_queues_of_the_guide(client(f"http://{address}", retries={"total_max_attempts": 5}))
+    assert '"sqs": "running"' in _get(address, "/_localstack/health", "localhost:4566")[1]
+
+    for host, path, status in [
+        ("sqs.eu-west-1.localhost.localstack.cloud:4566", "/123456789012/mail", 200),
+        ("localhost.localstack.cloud:4566", "/queue/eu-west-1/000000000000/mail", 200),
+        ("host.docker.internal:4566", "/000000000000/mail", 200),
+        ("sqs.dev.svc.cluster.local:4566", "/000000000000/mail", 200),
+        ("sqs.dev.svc", "/000000000000/mail", 200),
+        ("sqs.example:4566", "/000000000000/mail", 403),
+    ]:
+        assert _get(address, f"{path}?Action=SendMessage&MessageBody=a", host)[0] == status, host

@@ -142,7 +142,7 @@ pub(super) async fn create(call: &Call, name: &str, wanted: &Wanted, tags: &Tags
 /// The queue whose attributes `topic` stores.
 fn new_queue(call: &Call, name: &str, topic: &TopicSettings, is_new: bool) -> Result<NewQueue, SqsError> {
     let backend = &call.gateway.backend;
-    // Nothing kept the dead-letter queue from being deleted while this queue was unfinished.
+    // The dead-letter queue may have been deleted while this queue was unfinished.
     let policy = RedrivePolicy::stored(topic).filter(|policy| backend.topic_id(&policy.target).is_some());
     let target = policy.as_ref().map(|policy| policy.target.as_str());
     call.admin().check_queue_creator(&call.principal, name, target)?;
