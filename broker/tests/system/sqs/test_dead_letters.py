@@ -157,7 +157,8 @@ def test_the_name_of_a_dead_letter_queue_redrives_all_its_sources(node, sqs):
 
     fail_all()
     assert "redrive mail ID" in node.run("queue", "redrive", "failed", "0:0", check=False).stderr
-    assert [len(it["jobs"]) for it in node.json("queue", "redrive", "failed", "--dry-run")["topics"]] == [1, 1]
+    listed = node.json("queue", "redrive", "failed", "--dry-run")["topics"]
+    assert [len(it["dead-letters"]) for it in listed] == [1, 1]
     redriven = {it["topic"]: it["redriven"] for it in node.json("queue", "redrive", "failed")["topics"]}
     assert redriven == {"mail": 1, "sms": 1}
 
