@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from stage import CommandFailed, Stage, run
+from stage import CommandFailed, Stage, binary, run
 from system.compatibility.debezium.postgres import Postgres
 from system.harness.nodes import Nodes
 from until import until
@@ -77,7 +77,7 @@ def flotilla(
         Stage("bench-jobs") as stage,
         Nodes(stage, count, restore_after=600, with_tls=with_login, program=program) as nodes,
     ):
-        as_root, client_env = _require_logins(nodes) if with_login else ([], {})
+        as_root, client_env = _require_logins(nodes, program) if with_login else ([], {})
 
         def leader(queue: str) -> int | None:
             (partition,) = nodes.json("topic", "describe", queue, *as_root)["partitions"]
@@ -92,18 +92,23 @@ def flotilla(
         yield System(protocol, stage, create_queue, client_env)
 
 
-def _require_logins(nodes: Nodes) -> tuple[list[object], dict[str, str]]:
+def _require_logins(nodes: Nodes, program: Path | None) -> tuple[list[object], dict[str, str]]:
     """Returns the flags of a superuser for commands, and the variables of a user with ACLs for the clients."""
+
+    def command(*words: object) -> None:
+        # An older node may lack the endpoint that a newer command asks.
+        run([program or binary("flotilla"), *words], WITHIN, nodes.client_env(), check=True)
+
     password = secrets.token_hex(16)
     file = nodes.stage.dir / "password"
     file.write_text(password)
     for user in ("root", "worker"):
-        nodes.run("user", "create", user, "--new-password-file", file)
+        command("user", "create", user, "--new-password-file", file)
 
-    nodes.run("acl", "allow", "worker", "read,write", "--topic", "jobs*")
-    nodes.run("acl", "allow", "worker", "read", "--group", "jobs*")
-    nodes.run("cluster", "superuser", "root")
-    nodes.run("cluster", "access", "on")
+    command("acl", "allow", "worker", "read,write", "--topic", "jobs*")
+    command("acl", "allow", "worker", "read", "--group", "jobs*")
+    command("cluster", "superuser", "root")
+    command("cluster", "access", "on")
     until("clients must log in", lambda: nodes.run("topic", "list", check=False).returncode, WITHIN)
 
     client_env = {"JOBS_CA": f"{nodes.certs}/ca.pem", "JOBS_USER": "worker", "JOBS_PASSWORD": password}
