@@ -96,6 +96,7 @@ impl Queues {
             return Ok(());
         }
 
+        self.client.find_topics(vec![name]).await?;
         let bounds = self
             .client
             .bounds(&self.client.partitions_of(name), Isolation::ReadUncommitted)

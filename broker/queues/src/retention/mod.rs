@@ -38,6 +38,8 @@ impl Queues {
             return None;
         }
 
+        // After a failure the topic has no partitions, so the deletion counts as unknown.
+        let _ = self.client.find_topics(vec![topic]).await;
         let all = self.client.partitions_of(topic);
         let bounds = self.client.bounds(&all, Isolation::ReadUncommitted).await.by_number();
         let known = partitions(topic, bounds.keys().copied());
