@@ -118,8 +118,8 @@ const SHARE_GAUGES: [ShareGauge; 18] = [
     ),
     (
         "flotilla_share_group_throttled",
-        "1 if records wait because a share group has reached its share.delivery.rate or share.max.running.records in \
-         a partition. More workers would not help.",
+        "1 if records wait because a share group has reached its share.delivery.rate.limit or \
+         share.max.running.records in a partition. More workers would not help.",
         |it| (it.is_at_rate_limit || it.is_at_running_limit).into(),
     ),
     (

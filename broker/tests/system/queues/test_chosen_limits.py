@@ -78,7 +78,7 @@ def test_partitions_share_the_limits(start_node):
 
     for words, least in [
         ((*CREATE, "--max-running=2"), 3),
-        (("group", "alter", "mail", "--config=share.delivery.rate=2/s"), 3),
+        (("group", "alter", "mail", "--config=share.delivery.rate.limit=2/s"), 3),
         (("topic", "alter", "mail", "--partitions=5"), 5),
     ]:
         refused = node.run(*words, check=False)

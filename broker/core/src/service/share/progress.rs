@@ -133,7 +133,7 @@ pub struct ShareProgress {
     pub is_at_lock_limit: bool,
     /// The limits for all workers, of which the leader applies its share.
     pub limits: DeliveryLimits,
-    /// Whether records wait because the workers get them as fast as `share.delivery.rate` allows.
+    /// Whether records wait because the workers get them as fast as `share.delivery.rate.limit` allows.
     pub is_at_rate_limit: bool,
     /// Whether records wait because the partition's share of `share.max.running.records` is in use.
     pub is_at_running_limit: bool,

@@ -26,7 +26,7 @@ pub struct DeliveryRate {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct DeliveryLimits {
-    /// `share.delivery.rate`
+    /// `share.delivery.rate.limit`
     pub rate: DeliveryRate,
     /// `share.max.running.records`, if it is a limit.
     pub max_running: Option<u32>,

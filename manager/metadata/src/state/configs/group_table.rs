@@ -152,9 +152,9 @@ pub const SHARE_DELIVERY_PAUSED: ConfigDef = config(
      that they hold, and renew their locks.",
 );
 
-/// `share.delivery.rate`
+/// `share.delivery.rate.limit`
 pub const SHARE_DELIVERY_RATE: ConfigDef = config(
-    "share.delivery.rate",
+    "share.delivery.rate.limit",
     None,
     Syntax::DeliveryRate,
     "Not in Kafka. The maximum rate at which a share group delivers the records of a topic to all its workers \

@@ -339,7 +339,8 @@ fn an_invalid_config_changes_nothing() {
 
 #[test]
 fn limits_need_level_15_and_one_job_for_each_partition() {
-    for (config, one, two) in [("share.delivery.rate", "1/s", "2/h"), ("share.max.running.records", "1", "2")]
+    for (config, one, two) in
+        [("share.delivery.rate.limit", "1/s", "2/h"), ("share.max.running.records", "1", "2")]
     {
         assert_eq!(configure("g", &[(config, two)]).level(), FeatureLevel::SAFE_QUEUES);
         assert!(cluster(FeatureLevel::HELD_JOBS).check_config_level(config, two).is_err());
