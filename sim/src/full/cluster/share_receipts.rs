@@ -89,10 +89,13 @@ impl Cluster {
         };
         let mut quick = Vec::new();
 
+        // The locks of a key's jobs then end at different times, between which a leader may fail.
+        let are_all_slow = self.shares.limits.has_followers && self.shares.receipts.rng.chance(400);
+
         for offset in acquired.records.iter().flat_map(|it| each(&it.offsets)) {
             let keeps_failing = self.shares.receipts.keeps_failing(offset);
             let rng = &mut self.shares.receipts.rng;
-            if self.healing.is_none() && (keeps_failing || rng.chance(self.shares.mishaps)) {
+            if self.healing.is_none() && (keeps_failing || are_all_slow || rng.chance(self.shares.mishaps)) {
                 let renewals = rng.below(4);
                 self.run_slow_job(group, receipt.clone(), offset, renewals);
             } else {

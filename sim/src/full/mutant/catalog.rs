@@ -770,7 +770,7 @@ mutants! {
 
     /// A new leader does not know the keys of running followers, and gives such a key to a second worker.
     InheritedFollowerFreesKey = 360, "inherited follower frees its key",
-        workload: Shares + Order + Receipts + Followers, invariant: "X66", origin: "the design of FIFO receives";
+        workload: Shares + Order + Receipts + Followers, invariant: "X66, S1", origin: "the design of FIFO receives";
 
     /// A worker gets followers without the job that they follow.
     FollowersWithoutFirstJob = 361, "followers without their first job",
@@ -778,7 +778,7 @@ mutants! {
 
     /// Every worker of an ordered group gets followers, although it runs its jobs side by side.
     FollowersForEveryWorker = 362, "followers for every worker",
-        workload: Shares + Order, invariant: "X39", origin: "the design of FIFO receives";
+        workload: Shares + Order, invariant: "X39, X40", origin: "the design of FIFO receives";
 
     /// A leader allows one running job more than the limit.
     OneRunningJobTooMany = 363, "one running job too many",
