@@ -99,17 +99,26 @@ def test_a_broker_that_has_lost_its_metadata_votes_while_the_managers_are_down(s
     for node in (101, 3):
         cluster.nodes[node].kill()
 
-    assert cluster.nodes[2].terminate(WITHIN) == 0
+    # Until the broker's next start, its journal could restore the removed files.
+    broker = cluster.nodes[2]
+    assert broker.terminate(WITHIN) == 0
+    position = broker.log_size()
+    broker.start()
+    until("the broker has started", lambda: "serve: started" in broker.log_since(position), WITHIN)
+    assert broker.terminate(WITHIN) == 0
+
     (metadata,) = cluster.data(2).glob("groups/0000000000000000.*")
     shutil.rmtree(metadata)
-    cluster.nodes[2].start()
+    broker.start()
+    until("the broker finds the damage", lambda: "this log is damaged" in broker.log_since(position), WITHIN)
 
     for partition in range(3):
         produce = ["produce", "orders", "voted", "--partition", partition, "--bootstrap", cluster.kafka(1)]
         until("broker 1 commits", lambda it=produce: run([binary("flotilla"), *it]).returncode == 0, WITHIN)
 
     cluster.nodes[101].start()
-    until("broker 2 leads again", lambda: 2 in cluster.leaders("orders", via=1).values(), WITHIN, ignoring=NOT_YET)
+    via = cluster.kafka(1)
+    until("broker 2 leads again", lambda: 2 in cluster.leaders("orders", via).values(), WITHIN, ignoring=NOT_YET)
 
 
 def test_the_first_client_of_a_new_cluster_sees_the_newest_level(stage):
