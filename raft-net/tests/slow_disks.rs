@@ -198,8 +198,9 @@ impl Process {
 
     fn end_disk_work(&mut self, millis: u64) {
         if let Some((_, ends)) = &mut self.flush
-            && ends.pop_front_if(|end| *end <= millis).is_some()
+            && ends.front().is_some_and(|end| *end <= millis)
         {
+            ends.pop_front();
             self.node.disk_progress(time(millis));
         }
         if let Some((round, _)) = self.flush.take_if(|(_, ends)| ends.is_empty()) {

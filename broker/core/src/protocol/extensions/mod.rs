@@ -32,6 +32,9 @@ const SELECTION_BYTES_MAX: usize = 2 << 20;
 /// Clients send a state in parts that are much smaller.
 const STATE_BYTES_MAX: usize = 12 << 20;
 
+/// Ranges of offsets, each with a time in milliseconds.
+type TimedRanges = Vec<(Range<Offset>, i64)>;
+
 /// ShareFetch: the request serves several workers, and its sender has applied `share.fetch.max.records` to each.
 pub const MERGED_LEASES: Extension<()> = Extension::new(10_009);
 /// ShareFetch: see [`with_followers`](crate::service::share::AcquireLimit::with_followers).
@@ -39,7 +42,7 @@ pub const FOLLOWERS: Extension<()> = Extension::new(10_120);
 /// ShareFetch, or a partition with renewals: how long the locks last.
 pub const LOCK_DURATION: Extension<Millis<LOCK_MS_MAX>> = Extension::new(10_050);
 /// A partition of the response to such a ShareFetch: when the records were first delivered.
-pub const FIRST_DELIVERIES: Extension<(), Json<Vec<(Range<Offset>, i64)>>> = Extension::new(10_130);
+pub const FIRST_DELIVERIES: Extension<(), Json<TimedRanges>> = Extension::new(10_130);
 /// A partition with acknowledgements: the leader epoch in which the records were acquired.
 pub const LEASE_EPOCH: Extension<i32> = Extension::new(10_002);
 /// A partition with acknowledgements: the owner of the locks, in place of the member id.

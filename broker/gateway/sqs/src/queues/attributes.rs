@@ -212,7 +212,9 @@ fn normalize(name: &str, value: &str) -> Result<Option<String>, String> {
             _ => Err(format!("Use {} to {}", RETENTION_SECONDS.start(), RETENTION_SECONDS.end())),
         },
         REDRIVE_ALLOW_POLICY if value.is_empty() || json() == json!({}) => Ok(Some(String::new())),
-        REDRIVE_ALLOW_POLICY if json().to_string() == ALLOW_ALL => Ok(Some(ALLOW_ALL.to_owned())),
+        REDRIVE_ALLOW_POLICY if json() == json!({"redrivePermission": "allowAll"}) => {
+            Ok(Some(ALLOW_ALL.to_owned()))
+        }
         REDRIVE_ALLOW_POLICY => {
             Err("Only allowAll is supported. Who may choose a dead-letter queue depends on the \
              right to write to it: see `flotilla acl`"
