@@ -97,7 +97,8 @@ pub(crate) struct Settings {
     #[arg(long, visible_alias = "queue", value_name = "NAME[:ATTRIBUTE=VALUE]")]
     pub(crate) queues: Vec<QueueList>,
     /// Also create the queues of this config file of ElasticMQ, and serve SQS on the file's port too, by default 9324.
-    /// Default: /opt/elasticmq.conf in the development image, if that file exists.
+    /// With --ephemeral, the file's port is not used. Default: /opt/elasticmq.conf in the development image, if that
+    /// file exists.
     #[arg(long, value_name = "FILE")]
     pub(crate) elasticmq_conf: Option<PathBuf>,
     #[command(flatten)]

@@ -151,9 +151,9 @@ pub(crate) fn refusal(error: RedriveError) -> HttpError {
         }
         RedriveError::Client(error) => error.into(),
         RedriveError::LongName { .. } => HttpError::invalid(error),
-        RedriveError::NoSuchLetter { .. } | RedriveError::NoSuchJob { .. } => {
-            HttpError::new(StatusCode::NOT_FOUND, error)
-        }
+        RedriveError::NoSuchLetter { .. }
+        | RedriveError::NoSuchJob { .. }
+        | RedriveError::DeadLettersDeleted { .. } => HttpError::new(StatusCode::NOT_FOUND, error),
         RedriveError::JobUncertain { .. } => HttpError::new(
             StatusCode::CONFLICT,
             format!("{error}: add include_uncertain=true to send that record"),

@@ -99,6 +99,7 @@ impl Jobs {
             Err(RedriveError::NoDeadLetters { .. }) if has_listed || self.never_fail().await => {
                 return Ok(page);
             }
+            Err(RedriveError::DeadLettersDeleted { .. }) if has_listed => return Ok(page),
             mailbox => mailbox?,
         };
         let rest = Paging { most: paging.most - page.held.len(), ..*paging };

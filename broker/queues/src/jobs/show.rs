@@ -222,7 +222,9 @@ impl Jobs {
         deadline: Option<Instant>,
     ) -> Result<Option<JobDetails>, QueueError> {
         let mailbox = match self.queues.mailbox(&self.group, self.topic.name()).await {
-            Err(RedriveError::NoDeadLetters { .. }) => return Ok(None),
+            Err(RedriveError::NoDeadLetters { .. } | RedriveError::DeadLettersDeleted { .. }) => {
+                return Ok(None);
+            }
             mailbox => mailbox?,
         };
         let Some(fate) = mailbox.fate_of(id, record, deadline).await? else { return Ok(None) };

@@ -34,6 +34,14 @@ pub struct QueueSummary {
     pub letters: Result<u64, Error>,
     /// The members of its group.
     pub workers: usize,
+    /// Whether its dead-letter topic was deleted.
+    pub lacks_dead_letter_topic: bool,
+}
+
+impl QueueSummary {
+    fn new(name: String, progress: Option<ShareProgress>, workers: usize) -> Self {
+        Self { name, settings: None, progress, letters: Ok(0), workers, lacks_dead_letter_topic: false }
+    }
 }
 
 /// Whether a group is that of a queue, as far as its coordinator has described it.
@@ -60,7 +68,7 @@ impl Queues {
             if let (Some(workers), Some(GroupOffsets::Shared(partitions))) = (members, offsets) {
                 let own = partitions.into_iter().filter(|((topic, _), _)| *topic == name);
                 let progress = own.map(|(_, progress)| progress).collect::<Option<Vec<_>>>().map(total);
-                queues.push(QueueSummary { name, settings: None, progress, letters: Ok(0), workers });
+                queues.push(QueueSummary::new(name, progress, workers));
                 continue;
             }
 
@@ -91,7 +99,7 @@ impl Queues {
     async fn counted(&self, name: &str) -> Result<QueueSummary, QueueError> {
         let workers = self.group(name).await?.members.len();
         let progress = self.counts(name).await?;
-        Ok(QueueSummary { name: name.to_owned(), settings: None, progress, letters: Ok(0), workers })
+        Ok(QueueSummary::new(name.to_owned(), progress, workers))
     }
 
     /// Adds the settings and the dead letters.
@@ -104,7 +112,7 @@ impl Queues {
             self.client.describe_configs(ConfigResource::Topic, &names, QueueSettings::OF_TOPIC).await?;
 
         let mut owners = Vec::new();
-        let mut counts = Vec::new();
+        let mut counted = Vec::new();
         for (((queue, name), group), topic) in queues.iter_mut().zip(names).zip(&groups).zip(&topics) {
             let group = match group {
                 Ok(group) => group,
@@ -121,14 +129,17 @@ impl Queues {
             let dead_letter_topic = value(group, DEAD_LETTER_TOPIC.name);
             if !dead_letter_topic.is_empty() {
                 owners.push(LetterOwner { group: name, topic: name, dead_letter_topic });
-                counts.push(&mut queue.letters);
+                counted.push(queue);
             }
         }
 
         let counting = self.with_client(&self.client.with_retry(RetryPolicy::within(LEADER_WITHIN)));
         let deadline = Instant::now() + READ_WITHIN * owners.len() as u32;
-        for (count, found) in counts.into_iter().zip(counting.count_awaiting(&owners, deadline).await) {
-            *count = found.and_then(|found| found.checked());
+        let counts = counting.count_awaiting(&owners, deadline).await;
+        for ((queue, owner), found) in counted.into_iter().zip(&owners).zip(counts) {
+            queue.lacks_dead_letter_topic =
+                found.is_ok() && self.client.leaders(owner.dead_letter_topic).is_none();
+            queue.letters = found.and_then(|found| found.checked());
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use broker_client::admin::Detail;
 use broker_client::groups::Position;
 use broker_client::offsets::{Bounds, by_number, partitions};
 use broker_client::topic::Topic;
-use broker_client::{Error, IfAbsent};
+use broker_client::{Error, ErrorKind, IfAbsent};
 use broker_core::protocol::ConfigResource;
 use broker_core::record::{Content, Isolation};
 use manager_metadata::configs::group_table::DEAD_LETTER_TOPIC;
@@ -78,7 +78,12 @@ impl Queues {
         check_names(group, topic)?;
         let name = self.dead_letter_topic_of(group).await?;
         let name = name.ok_or_else(|| RedriveError::NoDeadLetters { group: group.to_owned() })?;
-        let letters = self.client.topic(&name, IfAbsent::Fail).await?;
+        let letters = match self.client.topic(&name, IfAbsent::Fail).await {
+            Err(Error { kind: ErrorKind::UnknownTopic { topic }, .. }) => {
+                return Err(RedriveError::DeadLettersDeleted { topic });
+            }
+            letters => letters?,
+        };
         let jobs = self.client.topic(topic, IfAbsent::Fail).await?;
 
         // A user need not have the right to see these configs. The letters of a copied topic are then uncertain.

@@ -10,7 +10,8 @@
 //! - `discard`: commits without sending.
 //! - `count`, `list`: the letters that await a redrive.
 //! - `by_id`: finds, redrives and discards the letters of jobs with given ids.
-//! - `queued`: replaces the position if the dead-letter topic is itself a queue. `moving` empties such a queue.
+//! - `queued`: replaces the position if the dead-letter topic is itself a queue. `moving` empties such a queue, and
+//!   [`tasks`] stores the moves that brokers run.
 //! - `shared`: the locks that the clones of [`Queues`](crate::Queues) share.
 
 mod by_id;
@@ -30,6 +31,7 @@ mod queued;
 mod read;
 pub(crate) mod shared;
 mod steps;
+pub mod tasks;
 
 use broker_client::Error;
 use broker_core::service::group::NAME_BYTES_MAX;
@@ -146,6 +148,13 @@ pub enum RedriveError {
     LongName { bytes: usize },
     #[error("group '{}' has no dead-letter topic: see its config errors.deadletterqueue.topic.name", .group.escape_debug())]
     NoDeadLetters { group: String },
+    #[error("the dead-letter topic '{topic}' does not exist. If it was a queue, create that queue again")]
+    DeadLettersDeleted { topic: String },
+    #[error(
+        "a message move task is emptying the dead-letter queue '{queue}', so jobs would be sent twice: wait for the task, \
+         or cancel it with CancelMessageMoveTask"
+    )]
+    TaskRunning { queue: String },
     #[error("topic '{topic}' is the dead-letter topic itself")]
     Circular { topic: String },
     #[error(

@@ -11,15 +11,17 @@ use broker_core::record::builder::MAX_BATCH_SIZE;
 use broker_core::service::group::GroupType;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiVersionsRequest;
-use manager_metadata::FeatureLevel;
 use manager_metadata::configs::group_table::{SHARE_DELIVERY_ORDER, SHARE_KEY_CHECK};
+use manager_metadata::configs::sqs::MOVE_TASKS;
 use manager_metadata::configs::table::{
     CLEANUP_POLICY, JOB_ID_MAX_UNFINISHED, MAX_MESSAGE_BYTES, SHARE_DELIVERY_DELAY_MS,
 };
+use manager_metadata::{FeatureLevel, TopicId};
 
 use super::mailbox::Mailbox;
 use super::outbox::Outbox;
 use super::steps::Redrive;
+use super::tasks::Tasks;
 use super::{LetterId, RedriveError, RedriveRequest, position_group};
 use crate::queues::Queues;
 use crate::values::value;
@@ -38,6 +40,7 @@ impl Queues {
         if mailbox.dead_letter_topic() == target {
             return Err(RedriveError::Circular { topic: target.to_owned() });
         }
+        self.check_no_task(&mailbox).await?;
         if let Some(letter) = wanted.letter {
             check_exists(&mailbox, letter).await?;
         }
@@ -50,6 +53,25 @@ impl Queues {
         let mut redrive = Redrive::new(wanted, mailbox, outbox, delay_ms, turn);
         wanted.letter.map_or(Ok(()), |letter| redrive.choose(&[letter]))?;
         Ok(redrive)
+    }
+
+    /// A user who may not see the dead-letter queue's configs is not stopped.
+    async fn check_no_task(&self, mailbox: &Mailbox) -> Result<(), RedriveError> {
+        if !mailbox.is_queue {
+            return Ok(());
+        }
+
+        let queue = mailbox.dead_letter_topic();
+        let configs = match self.client.configs(ConfigResource::Topic, queue, Detail::Values).await {
+            Err(error) if error.is_denied() => return Ok(()),
+            configs => configs?,
+        };
+
+        let tasks = Tasks::parse(TopicId::new(mailbox.letters.id()), value(&configs, MOVE_TASKS.name));
+        match tasks.active() {
+            Some(_) => Err(RedriveError::TaskRunning { queue: queue.to_owned() }),
+            None => Ok(()),
+        }
     }
 
     /// Also returns how long the target delays its jobs, in milliseconds.

@@ -53,7 +53,14 @@ pub(crate) fn run_for_queue(args: &RedriveArgs, out: &mut impl Write) -> Result<
     }
 
     let requests: Vec<_> = sources.iter().map(|source| request(args, source, source)).collect();
-    run_all(&queues, args, &requests, out)
+    run_all(&queues, args, &requests, out)?;
+
+    // Only the letters of the sources are redriven.
+    let left = queues.summary(name).wait().ok().and_then(|queue| queue.progress).map_or(0, |it| it.lag);
+    if left > 0 && !args.options.dry_run {
+        note!("Note: queue {name} still has {}: see `flotilla queue jobs {name}`.", count(left, "job"));
+    }
+    Ok(())
 }
 
 fn check_and_connect(args: &RedriveArgs) -> Result<Queues, Failure> {
@@ -221,7 +228,8 @@ fn failure(wanted: RedriveRequest<'_>, error: RedriveError) -> Failure {
             what.hint(format!(
                 "a redrive needs the ACLs read and describe-configs on group '{group}', read on group '{}', read on \
                  topic '{topic}' and on the dead-letter topic, and write and describe-configs on topic '{target}'. \
-                 If the dead-letter topic is a queue, a redrive also needs read on that queue's group",
+                 If the dead-letter topic is a queue, a redrive also needs read on that queue's group. To redrive \
+                 by the name of a dead-letter queue, you need these ACLs for each source of that queue",
                 position_group(group, topic)
             ))
         }

@@ -69,6 +69,11 @@ fn warn(queue: &QueueSummary) {
             keys::held_remedy(name, "ID")
         );
     }
+    if queue.lacks_dead_letter_topic {
+        note!(
+            "Warning: the dead-letter topic of queue {name} does not exist, so failing jobs stay in the queue."
+        );
+    }
     if progress.is_at_rate_limit {
         note!("Note: jobs of queue {name} are waiting because of its --rate {}.", progress.limits.rate);
     }

@@ -168,6 +168,7 @@ def test_the_name_of_a_dead_letter_queue_redrives_all_its_sources(node, sqs):
         node.post("/topics/failed/redrive?consumer=failed&max=1", b"")
         assert counts(sqs, letters) == (waiting, 0, 0)
     assert [counts(sqs, url) for url in sources] == [(1, 0, 0)] * 2
+    assert "queue failed still has 1 job" in node.run("queue", "redrive", "failed").stderr
 
 
 def test_failing_messages_stay_in_their_queue_while_its_dead_letter_queue_is_deleted(node, sqs):
@@ -183,9 +184,12 @@ def test_failing_messages_stay_in_their_queue_while_its_dead_letter_queue_is_del
         send(sqs, mail, "a")
         assert [fail(sqs, mail)[0]["Attributes"]["ApproximateReceiveCount"] for _ in range(3)] == ["1", "2", "3"]
         assert node.json("queue", "describe", "mail")["waiting"] == 1
+        assert "the dead-letter topic of queue mail does not exist" in node.run("queue", "list").stderr
+        assert "create that queue again" in node.run("queue", "jobs", "mail", "--state", "failed", check=False).stderr
 
         # The policy applies again to a new queue of that name.
         letters = create(sqs, "failed")
+        assert "does not exist" not in node.run("queue", "describe", "mail").stderr
         fail(sqs, mail)
         assert bodies(receive(sqs, letters)) == ["a"]
         sqs.delete_queue(QueueUrl=letters)

@@ -124,6 +124,8 @@ def test_a_slow_task_excludes_others_and_ends_with_a_cancellation_or_its_destina
         (handle,) = filter(None, pool.map(attempt, range(4)))
     task = _wait_task(sqs, "has moved a message", lambda task: task[MOVED])
     assert (task["Status"], task["TaskHandle"], task["MaxNumberOfMessagesPerSecond"]) == ("RUNNING", handle, 1)
+    for name in ("mail", "failed"):
+        assert "a message move task is emptying" in node.run("queue", "redrive", name, check=False).stderr
 
     assert sqs.cancel_message_move_task(TaskHandle=handle)[MOVED] >= task[MOVED]
     task = _ended(sqs)

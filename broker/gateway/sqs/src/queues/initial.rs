@@ -50,7 +50,9 @@ impl InitialQueues {
                 check_target(queue, &policy.target, declared).map_err(|why| invalid(&why))?;
             }
             if queues.insert(queue.name.clone(), checked).is_some() {
-                return Err(invalid("the queue is declared twice"));
+                return Err(invalid(
+                    "the queue is declared twice in --queue, FLOTILLA_QUEUES or elasticmq.conf",
+                ));
             }
         }
         Ok(Self(queues))
@@ -129,9 +131,9 @@ impl InitialQueue {
             let topic = NewTopic { name, partitions: Some(1), replicas: None, settings };
             return match backend.create_topic(topic, Intent::Validate, CHANGE_WITHIN).await {
                 Err(TopicError::Exists { .. }) if is_begun => Ok(()),
-                Err(TopicError::Exists { .. }) => {
-                    Err(SqsError::invalid("a topic of that name is not a queue"))
-                }
+                Err(TopicError::Exists { .. }) => Err(SqsError::invalid(
+                    "a topic of that name is not a queue. Start without this queue, and delete the topic",
+                )),
                 validated => Ok(validated.map(drop)?),
             };
         };

@@ -1,10 +1,9 @@
 //! StartMessageMoveTask, ListMessageMoveTasks and CancelMessageMoveTask.
 //!
-//! The actions only read and change the tasks that are `stored` in the metadata, and a `runner` moves the messages.
+//! The actions only read and change the tasks that are stored in the metadata, and a `runner` moves the messages.
 //! No progress is stored: the dead-letter queue itself knows which of a task's messages are left.
 
 mod runner;
-mod stored;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,6 +12,7 @@ use broker_core::service::{ConfigTarget, Intent};
 use broker_gateway::error::HttpError;
 use broker_gateway_admin::{CHANGE_WITHIN, queue_refusal};
 use broker_queues::Jobs;
+use broker_queues::redrive::tasks::{Status, TASKS_MAX, Task, Tasks};
 use manager_metadata::TopicName;
 use manager_metadata::access::{Operation, Resource};
 use manager_metadata::configs::{Author, ConfigChange};
@@ -20,7 +20,6 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub use self::runner::run_move_tasks;
-use self::stored::{Status, TASKS_MAX, Task, Tasks};
 use super::queue::Queue;
 use crate::call::{Call, name_in, queue_arn};
 use crate::error::{Code, SqsError};

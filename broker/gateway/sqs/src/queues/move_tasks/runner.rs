@@ -9,6 +9,7 @@ use broker_core::service::{ConfigTarget, Intent, TopicError};
 use broker_gateway::Gateway;
 use broker_gateway_admin::CHANGE_WITHIN;
 use broker_queues::QueueError;
+use broker_queues::redrive::tasks::{Status, Task, Tasks};
 use broker_queues::redrive::{Extent, Move, Step};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -19,7 +20,6 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 
-use super::stored::{Status, Task, Tasks};
 use crate::error::Code;
 
 /// How often a broker checks whether it has become the leader, and how long it then lets the last leader end its step.

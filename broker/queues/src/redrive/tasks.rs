@@ -1,25 +1,27 @@
-//! The tasks of a dead-letter queue, as the items of its topic's list config. No I/O.
+//! The move tasks of a dead-letter queue, as the items of its topic's list config. No I/O.
 //!
 //! Only the start, the cancellation and the end of a task change the config. A change adds and removes only the items
 //! that it names, so concurrent changes keep each other's items. Of several items of one task, the one with the most
 //! advanced status counts.
 
-use broker_queues::redrive::Extent;
 use manager_metadata::configs::{ConfigChange, ConfigOperation, sqs};
 use manager_metadata::{TopicId, TopicSettings};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::moving::Extent;
+
 /// How many tasks of a queue are kept, as in SQS.
-pub(super) const TASKS_MAX: usize = 10;
+pub const TASKS_MAX: usize = 10;
 /// The characters that have a meaning in the config.
 const RESERVED: &AsciiSet = &CONTROLS.add(b'%').add(b',');
 
 /// In the order in which a status outranks another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
-pub(super) enum Status {
+#[allow(missing_docs, reason = "the statuses are those of SQS")]
+pub enum Status {
     Running,
     Cancelling,
     Cancelled,
@@ -27,32 +29,34 @@ pub(super) enum Status {
     Completed,
 }
 
-/// It is stored, so never rename a field.
+/// A move that a broker runs. It is stored, so never rename a field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Task {
-    pub(super) id: Uuid,
+#[allow(missing_docs, reason = "the other fields are named for what they are")]
+pub struct Task {
+    pub id: Uuid,
     /// The topic of the dead-letter queue. The task means nothing in the configs of any other topic.
-    pub(super) topic: TopicId,
-    pub(super) status: Status,
-    pub(super) started_ms: i64,
+    pub topic: TopicId,
+    pub status: Status,
+    pub started_ms: i64,
     /// `None` returns each message to its source.
-    pub(super) destination: Option<String>,
+    pub destination: Option<String>,
     /// Messages per second.
-    pub(super) rate: Option<u32>,
+    pub rate: Option<u32>,
     /// A task that has ended keeps only the number of messages.
-    pub(super) extent: Extent,
+    pub extent: Extent,
     /// 0 until the task has ended.
-    pub(super) moved: u64,
-    pub(super) failure: Option<String>,
+    pub moved: u64,
+    pub failure: Option<String>,
 }
 
 impl Task {
-    pub(super) fn is_active(&self) -> bool {
+    /// Whether it may still move jobs.
+    pub fn is_active(&self) -> bool {
         self.status <= Status::Cancelling
     }
 
     /// The change that adds the task, or its new status.
-    pub(super) fn addition(&self) -> ConfigChange {
+    pub fn addition(&self) -> ConfigChange {
         let json = serde_json::to_string(self).unwrap_or_default();
         change(ConfigOperation::Append(utf8_percent_encode(&json, RESERVED).to_string()))
     }
@@ -60,19 +64,24 @@ impl Task {
 
 /// The items of the config, each with its task. An item that is no task of this topic has none.
 #[derive(Debug)]
-pub(super) struct Tasks(Vec<(String, Option<Task>)>);
+pub struct Tasks(Vec<(String, Option<Task>)>);
 
 impl Tasks {
-    pub(super) fn of(topic: TopicId, settings: &TopicSettings) -> Self {
+    /// The tasks in a topic's settings.
+    pub fn of(topic: TopicId, settings: &TopicSettings) -> Self {
+        Self::parse(topic, settings.own(&sqs::MOVE_TASKS).unwrap_or_default())
+    }
+
+    pub(super) fn parse(topic: TopicId, list: &str) -> Self {
         let parse = |item: &str| {
             let task = serde_json::from_str::<Task>(&percent_decode_str(item).decode_utf8_lossy());
             (item.to_owned(), task.ok().filter(|task| task.topic == topic))
         };
-        Self(settings.own(&sqs::MOVE_TASKS).into_iter().flat_map(|list| list.split(',')).map(parse).collect())
+        Self(list.split_terminator(',').map(parse).collect())
     }
 
     /// Oldest first.
-    pub(super) fn all(&self) -> Vec<&Task> {
+    pub fn all(&self) -> Vec<&Task> {
         let mut all: Vec<&Task> = Vec::new();
         for task in self.0.iter().filter_map(|(_, task)| task.as_ref()) {
             match all.iter().position(|known| known.id == task.id) {
@@ -84,23 +93,24 @@ impl Tasks {
         all
     }
 
-    pub(super) fn get(&self, id: Uuid) -> Option<&Task> {
+    /// The task with this id.
+    pub fn get(&self, id: Uuid) -> Option<&Task> {
         self.all().into_iter().find(|task| task.id == id)
     }
 
     /// The task that may run. Of two that were started at the same time, that is the first in the metadata log.
-    pub(super) fn active(&self) -> Option<&Task> {
+    pub fn active(&self) -> Option<&Task> {
         self.all().into_iter().find(|task| task.is_active())
     }
 
     /// The changes that add a task, and forget the oldest tasks.
-    pub(super) fn starting(&self, new: &Task) -> Vec<ConfigChange> {
+    pub fn starting(&self, new: &Task) -> Vec<ConfigChange> {
         let kept: Vec<_> = self.all().into_iter().rev().take(TASKS_MAX - 1).map(|task| task.id).collect();
         vec![self.removal(|id| id.is_none_or(|id| !kept.contains(&id))), new.addition()]
     }
 
     /// The change that removes all items of a task.
-    pub(super) fn removal_of(&self, id: Uuid) -> ConfigChange {
+    pub fn removal_of(&self, id: Uuid) -> ConfigChange {
         self.removal(|other| other == Some(id))
     }
 
