@@ -151,8 +151,8 @@ pub enum RedriveError {
     #[error("the dead-letter topic '{topic}' does not exist. If it was a queue, create that queue again")]
     DeadLettersDeleted { topic: String },
     #[error(
-        "a message move task is emptying the dead-letter queue '{queue}', so jobs would be sent twice: wait for the task, \
-         or cancel it with CancelMessageMoveTask"
+        "a message move task is emptying the dead-letter queue '{queue}', so jobs would be sent twice: wait for the \
+         task, or cancel it with CancelMessageMoveTask"
     )]
     TaskRunning { queue: String },
     #[error("topic '{topic}' is the dead-letter topic itself")]
