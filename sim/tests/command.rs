@@ -196,7 +196,7 @@ fn mistakes_with_failing_jobs_and_locks_are_found() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn mistakes_with_followers_rates_and_running_jobs_are_found() {
-    assert_found(932_000_000_000, &[("m360", 0, "X66"), ("m361", 1, "X66"), ("m362", 0, "X39")]);
+    assert_found(932_000_000_000, &[("m360", 12, "X66"), ("m361", 0, "X66"), ("m362", 0, "X39")]);
     assert_found(932_000_000_000, &[("m363", 0, "X67"), ("m364", 0, "X68"), ("m365", 0, "X68")]);
 }
 

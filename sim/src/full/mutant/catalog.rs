@@ -774,7 +774,7 @@ mutants! {
 
     /// A worker gets followers without the job that they follow.
     FollowersWithoutFirstJob = 361, "followers without their first job",
-        workload: Shares + Order + Receipts + Followers, invariant: "X66", origin: "the design of FIFO receives";
+        workload: Shares + Order + Receipts + Followers, invariant: "X19, X66", origin: "the design of FIFO receives";
 
     /// Every worker of an ordered group gets followers, although it runs its jobs side by side.
     FollowersForEveryWorker = 362, "followers for every worker",
