@@ -116,7 +116,7 @@ fn a_reader_that_has_seen_enough_is_no_error() {
     assert!(request.take_while(|line| !line.is_empty()).count() > 0);
     let status = serde_json::json!({
         "problems": [], "manager": 101, "leader": 101, "managers_up": [101], "managers_down": [],
-        "brokers": [], "partition_count": 0, "moving": null, "partitions": [],
+        "brokers": [], "partition_count": 0, "moving": null, "partitions": [], "problem_details": [],
     });
     asked
         .write_all(format!("HTTP/1.1 200 OK\r\n\r\n{status}").as_bytes())

@@ -291,7 +291,7 @@ mod tests {
                 Call::ShareProgress(question),
                 &[2, 1, b'g', 9, 1, 5],
                 Response::ShareProgress(vec![None]),
-                &[2, 1, 0, 0, 0, 0, 0],
+                &[2, 1, 0, 0, 0, 0, 0, 0],
             ),
             (Call::ShareConfigs(vec![8]), &[3, 1, 8], Response::ShareConfigs(None), &[3, 0]),
             (Call::Append(part), &[64, 5, 3, 1, 1, b'x'], Response::Append(Ok(())), &[0]),

@@ -167,6 +167,9 @@ fn only_an_emulator_reads_a_protection_back() {
 
             let mut expected = plain.clone();
             expected.extend(is_stored.then(|| (name, value.to_owned())));
+            if is_stored && name == "KmsMasterKeyId" {
+                expected.insert("KmsDataKeyReusePeriodSeconds", "300".to_owned());
+            }
             assert_eq!(attributes::read(&settings, true), expected);
             assert_eq!(attributes::read(&settings, false), plain);
             assert_eq!(wanted.difference(&settings), None, "{name}={written}");

@@ -199,7 +199,7 @@ mod tests {
             let err = [&b"\x00\x00\x00\x05\x00\x06\xff\xff\xff\xff\xff\xff\xff\xff"[..], time].concat();
             [ok, err].concat()
         };
-        let head = b"\x00\x00\x00\x4d\x00\x00\x00\x01\x00\x01t\x00\x00\x00\x02";
+        let head = b"\x00\x00\x00\x01\x00\x00\x00\x01\x00\x01t\x00\x00\x00\x02";
         let cases: [(&[u8], &[u8]); 3] = [(b"", b""), (b"", b"\0\0\0\0"), (&[0xff; 8], b"\0\0\0\0")];
         for (version, (time, throttle)) in cases.into_iter().enumerate() {
             let mut reply = write(&request(version as i16), &response(0), &[], Duration::ZERO);
