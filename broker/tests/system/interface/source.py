@@ -4,7 +4,7 @@ import re
 
 import pages
 
-NOT_SHIPPED = {"tests", "tests.rs", "testing", "testing.rs", "examples", "benches", "fuzz"}
+NOT_SHIPPED = {"benchmarks", "tests", "tests.rs", "testing", "testing.rs", "examples", "benches", "fuzz"}
 
 
 def read() -> str:
