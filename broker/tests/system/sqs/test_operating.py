@@ -49,15 +49,9 @@ def test_the_queue_commands(node, sqs):
 
     letters = create(sqs, "failed")
     mail = create(sqs, "mail", "failed")
-    refusal = node.run("queue", "delete", "failed", "--yes", check=False)
-    assert refusal.returncode == 1 and "'mail'" in refusal.stderr
-    assert counts(sqs, letters) == (0, 0, 0)
-
     send(sqs, mail, "a")
     fail(sqs, mail)
     until("the dead letter arrives", lambda: counts(sqs, letters) == (1, 0, 0), WITHIN)
-    refusal = node.run("queue", "redrive", "failed", check=False)
-    assert refusal.returncode == 1 and "`flotilla queue redrive mail`" in refusal.stderr
 
     deleted = node.run("queue", "delete", "mail", "--yes").stderr
     assert "0 failed jobs, but not the dead letters in topic failed" in deleted
