@@ -9,7 +9,7 @@ use broker_core::service::group::{GroupError, GroupName, GroupType, ListedGroup,
 use broker_core::service::share::{ShareGroupDescription, ShareHeartbeat, ShareMembership};
 use manager_metadata::Metadata;
 use manager_metadata::configs::group_table::SHARE_AUTO_OFFSET_RESET;
-use manager_metadata::groups::{GroupChange, GroupRefused};
+use manager_metadata::groups::{GroupChange, GroupRefused, ShareGroup};
 use manager_metadata::usage::Usage;
 use raft_core::Time;
 use tokio::time::{Instant, sleep};
@@ -115,10 +115,14 @@ impl ShareCoordinator {
         self.with(cluster, name, |roster, at| roster.describe(at, name))?.ok_or(GroupError::NotFound)
     }
 
-    /// The share groups that this broker coordinates, with or without members, sorted by name.
-    pub fn list(&self, cluster: &dyn Cluster) -> Result<Vec<ListedGroup>, GroupError> {
+    /// The wanted share groups that this broker coordinates, with or without members, sorted by name.
+    pub fn list(
+        &self,
+        cluster: &dyn Cluster,
+        is_wanted: &dyn Fn(&ShareGroup) -> bool,
+    ) -> Result<Vec<ListedGroup>, GroupError> {
         let mut listed = Vec::new();
-        for stored in cluster.metadata().share_groups() {
+        for stored in cluster.metadata().share_groups().filter(|stored| is_wanted(stored)) {
             let group = GroupName::new(stored.name.as_str());
             match self.describe(cluster, &group) {
                 Ok(described) => listed.push(ListedGroup {

@@ -384,7 +384,7 @@ async fn the_list_has_the_groups_of_this_broker_also_those_that_never_had_a_memb
     for name in ["elsewhere", "idle"] {
         broker.change_group(name, reset()).unwrap();
     }
-    let listed = broker.coordinator.list(&broker).unwrap();
+    let listed = broker.coordinator.list(&broker, &|_| true).unwrap();
     let listed: Vec<_> = listed.iter().map(|it| (it.group.as_str(), it.group_type, it.state)).collect();
     assert_eq!(
         listed,

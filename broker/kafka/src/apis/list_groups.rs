@@ -10,7 +10,7 @@ use kafka_protocol::messages::list_groups_request::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::{ListGroupsResponse, ListedGroup as WireGroup};
 use kafka_protocol::protocol::StrBytes;
 use manager_metadata::access::{Operation, Resource};
-use manager_metadata::configs::group_table::DEAD_LETTER_TOPIC;
+use manager_metadata::groups::ShareGroup;
 
 use super::call::{Call, CallError};
 use crate::error_code;
@@ -46,17 +46,22 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     if topics.is_some() {
         let _ = call.backend().catch_up(CATCH_UP).await;
     }
-    let may_use = |group: &ListedGroup| topics.as_ref().is_none_or(|topics| may_use(&call, group, topics));
+
+    let has_consumers = types(GroupType::Classic.as_str()) || types(GroupType::Consumer.as_str());
+    let consumers = if has_consumers { call.backend().list_groups().await } else { Ok(Vec::new()) };
+    let groups = consumers.and_then(|consumers| {
+        let may_use = topics.as_ref().map(|topics| may_use(&call, topics));
+        let is_user = |group: &ShareGroup| may_use.as_ref().is_none_or(|may_use| may_use(group));
+
+        let mut groups = call.backend().listed_share_groups(&is_user)?;
+        groups.extend(consumers);
+        Ok(groups)
+    });
 
     let response = ListGroupsResponse::default();
-    let groups = if types(GroupType::Classic.as_str()) || types(GroupType::Consumer.as_str()) {
-        call.backend().list_groups().await
-    } else {
-        call.backend().listed_share_groups()
-    };
     let response = match groups {
         Ok(groups) => {
-            let listed = groups.into_iter().filter(|it| is_wanted(it) && may_see(&it.group) && may_use(it));
+            let listed = groups.into_iter().filter(|it| is_wanted(it) && may_see(&it.group));
             let listed = listed.map(|group| {
                 WireGroup::default()
                     .with_group_id(text(group.group).into())
@@ -71,23 +76,22 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     call.answer_of_any_size(&response).await
 }
 
-/// False if the metadata shows that a group does not use these topics, and the client may know that.
-fn may_use(call: &Call<'_>, listed: &ListedGroup, topics: &[String]) -> bool {
+/// The result is false if the metadata shows that a group does not use these topics, and the client may know that.
+fn may_use(call: &Call<'_>, topics: &[String]) -> impl Fn(&ShareGroup) -> bool {
     let backend = call.backend();
-    let name = listed.group.as_str();
-    let may = |operation| call.authorizer().may(operation, Resource::Group(name));
-    if listed.group_type != GroupType::Share || !may(Operation::Describe) || !may(Operation::DescribeConfigs)
-    {
-        return true;
-    }
-    let Some(group) = backend.share_group(name) else { return true };
+    let ids: Vec<_> = topics.iter().filter_map(|topic| backend.topic_id(topic)).map(|(id, _)| id).collect();
+    let sources = topics.iter().flat_map(|topic| backend.dead_letter_sources(topic));
+    let names: HashSet<_> = sources.chain(topics.iter().cloned()).collect();
 
-    let settings = backend.group_settings(name);
-    topics.iter().any(|topic| {
-        topic == name
-            || settings.get(&DEAD_LETTER_TOPIC) == Some(topic)
-            || backend.topic_id(topic).is_some_and(|(id, _)| group.reads(id))
-    })
+    move |group| {
+        let name = group.name.as_str();
+        let may = |operation| call.authorizer().may(operation, Resource::Group(name));
+
+        names.contains(name)
+            || ids.iter().any(|id| group.reads(*id))
+            || !may(Operation::Describe)
+            || !may(Operation::DescribeConfigs)
+    }
 }
 
 /// Returns whether a name passes a filter of the request. Letter case does not count, and an empty filter passes all.

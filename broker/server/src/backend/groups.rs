@@ -148,7 +148,7 @@ impl Groups for ClusterBackend {
     }
 
     async fn list_groups(&self) -> Result<Vec<ListedGroup>, GroupError> {
-        let mut groups = self.listed_share_groups()?;
+        let mut groups = Vec::new();
         for partition in self.registry().group_partitions() {
             match partition.runtime().map_err(GroupError::from) {
                 Ok(runtime) => groups.extend(runtime.list()?),

@@ -54,8 +54,11 @@ impl ShareGroups for ClusterBackend {
         self.metadata().dead_letter_sources(topic).map(str::to_owned).collect()
     }
 
-    fn listed_share_groups(&self) -> Result<Vec<ListedGroup>, GroupError> {
-        self.shares.coordinator.list(self)
+    fn listed_share_groups(
+        &self,
+        is_wanted: &dyn Fn(&ShareGroup) -> bool,
+    ) -> Result<Vec<ListedGroup>, GroupError> {
+        self.shares.coordinator.list(self, is_wanted)
     }
 
     async fn subscribe_share_group(

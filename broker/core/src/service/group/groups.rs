@@ -73,7 +73,7 @@ pub trait Groups: Send + Sync + 'static {
         topics: Vec<TopicPartitions>,
     ) -> Result<StillSubscribed, GroupError>;
 
-    /// Lists the groups that this broker coordinates.
+    /// Lists the groups that this broker coordinates, without the share groups.
     async fn list_groups(&self) -> Result<Vec<ListedGroup>, GroupError>;
 
     /// Describes a classic group; `None` if there is no group with this name. Others are [`GroupError::OtherType`].

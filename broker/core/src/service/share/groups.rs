@@ -97,11 +97,14 @@ pub trait ShareGroups: Send + Sync {
     /// The names of the groups whose dead-letter topic this is, sorted. Any broker can tell.
     fn dead_letter_sources(&self, topic: &str) -> Vec<String>;
 
-    /// Lists the share groups that this broker coordinates, sorted by name.
+    /// Lists the wanted share groups that this broker coordinates, sorted by name.
     ///
     /// # Errors
     /// While a coordinator is loading.
-    fn listed_share_groups(&self) -> Result<Vec<ListedGroup>, GroupError>;
+    fn listed_share_groups(
+        &self,
+        is_wanted: &dyn Fn(&ShareGroup) -> bool,
+    ) -> Result<Vec<ListedGroup>, GroupError>;
 
     /// Creates a group unless it exists, and gives it a start in a topic unless it has one: the earliest offsets, or else what
     /// its configs say. Any broker can do that. `None` if the managers do not confirm it in time.
