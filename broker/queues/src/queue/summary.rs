@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use broker_client::Error;
+use broker_client::admin::Detail;
 use broker_client::groups::share::total;
 use broker_client::groups::{GroupOffsets, GroupSummary};
 use broker_client::retry::RetryPolicy;
@@ -50,7 +51,8 @@ pub(super) fn is_queue(group: &GroupSummary) -> bool {
 }
 
 impl Queues {
-    /// All queues, sorted by name. Also returns the names of those that the user may list, but not describe.
+    /// All queues without [their settings](Self::add_settings), sorted by name. Also returns the names of those that
+    /// the user may list, but not describe.
     ///
     /// # Errors
     /// Also if a coordinator does not list its groups, because a queue could be missing then.
@@ -80,18 +82,19 @@ impl Queues {
         }
 
         for some in queues.chunks_mut(QUEUES_PER_REQUEST) {
-            self.complete(some).await?;
+            self.add_letters(some).await?;
         }
         Ok((queues, denied))
     }
 
-    /// The same for one queue.
+    /// One queue with its settings.
     ///
     /// # Errors
     /// [`QueueError::Absent`], or if the user may not describe the group or the topic.
     pub async fn summary(&self, name: &str) -> Result<QueueSummary, QueueError> {
         let mut queue = self.counted(name).await?;
-        self.complete(std::slice::from_mut(&mut queue)).await?;
+        self.add_settings(&mut [&mut queue]).await?;
+        self.add_letters(std::slice::from_mut(&mut queue)).await?;
         Ok(queue)
     }
 
@@ -102,34 +105,45 @@ impl Queues {
         Ok(QueueSummary::new(name.to_owned(), progress, workers))
     }
 
-    /// Adds the settings and the dead letters.
-    async fn complete(&self, queues: &mut [QueueSummary]) -> Result<(), Error> {
+    /// Adds the settings, as far as the user may see them.
+    ///
+    /// # Errors
+    /// If no broker responds.
+    pub async fn add_settings(&self, queues: &mut [&mut QueueSummary]) -> Result<(), Error> {
+        for some in queues.chunks_mut(QUEUES_PER_REQUEST) {
+            let names: Vec<_> = some.iter().map(|queue| queue.name.as_str()).collect();
+            let groups =
+                self.client.describe_configs(ConfigResource::Group, &names, QueueSettings::OF_GROUP).await?;
+            let topics =
+                self.client.describe_configs(ConfigResource::Topic, &names, QueueSettings::OF_TOPIC).await?;
+
+            for ((queue, group), topic) in some.iter_mut().zip(groups).zip(topics) {
+                let partitions = self.client.partitions_of(&queue.name).len();
+                let configs = group.ok().zip(topic.ok());
+                queue.settings =
+                    configs.map(|(group, topic)| QueueSettings::of(&queue.name, partitions, &group, &topic));
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_letters(&self, queues: &mut [QueueSummary]) -> Result<(), Error> {
+        const WANTED: Detail = Detail::Only(&[DEAD_LETTER_TOPIC.name]);
+
         let names: Vec<_> = queues.iter().map(|queue| queue.name.clone()).collect();
         let names: Vec<_> = names.iter().map(String::as_str).collect();
-        let groups =
-            self.client.describe_configs(ConfigResource::Group, &names, QueueSettings::OF_GROUP).await?;
-        let topics =
-            self.client.describe_configs(ConfigResource::Topic, &names, QueueSettings::OF_TOPIC).await?;
+        let groups = self.client.describe_configs(ConfigResource::Group, &names, WANTED).await?;
 
         let mut owners = Vec::new();
         let mut counted = Vec::new();
-        for (((queue, name), group), topic) in queues.iter_mut().zip(names).zip(&groups).zip(&topics) {
-            let group = match group {
-                Ok(group) => group,
-                Err(error) => {
-                    queue.letters = Err(error.clone());
-                    continue;
+        for ((queue, name), group) in queues.iter_mut().zip(names).zip(&groups) {
+            match group.as_ref().map(|group| value(group, DEAD_LETTER_TOPIC.name)) {
+                Ok("") => {}
+                Ok(dead_letter_topic) => {
+                    owners.push(LetterOwner { group: name, topic: name, dead_letter_topic });
+                    counted.push(queue);
                 }
-            };
-
-            let partitions = self.client.partitions_of(name).len();
-            queue.settings =
-                topic.as_ref().ok().map(|topic| QueueSettings::of(name, partitions, group, topic));
-
-            let dead_letter_topic = value(group, DEAD_LETTER_TOPIC.name);
-            if !dead_letter_topic.is_empty() {
-                owners.push(LetterOwner { group: name, topic: name, dead_letter_topic });
-                counted.push(queue);
+                Err(error) => queue.letters = Err(error.clone()),
             }
         }
 

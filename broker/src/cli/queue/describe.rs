@@ -51,7 +51,12 @@ fn to_json(queue: &QueueSummary) -> Value {
 }
 
 fn is_ordered(queue: &QueueSummary) -> bool {
-    queue.settings.as_ref().map_or(queue.progress.is_some_and(|it| it.blocked > 0), |it| it.ordered)
+    queue.settings.as_ref().map_or(queue.progress.is_some_and(|it| it.is_ordered), |it| it.ordered)
+}
+
+/// Whether [`warn`] or [`is_ordered`] may need the queue's settings.
+fn needs_settings(queue: &QueueSummary) -> bool {
+    queue.progress.is_none_or(|it| it.is_paused || it.held_back > 0 || it.dropped > 0)
 }
 
 /// Says why jobs do not run, or never will.
@@ -237,11 +242,16 @@ pub(super) fn settings_table(queues: &Queues, settings: &QueueSettings) -> Table
 }
 
 pub(super) fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let listed = Queues::new(client(at)).list().wait();
-    let (summaries, denied) = listed.map_err(|error| match error {
+    let queues = Queues::new(client(at));
+    let (mut summaries, denied) = queues.list().wait().map_err(|error| match error {
         QueueError::Client(error) if error.code().is_none() => Failure::from(error),
         error => Failure::new(format!("cannot list the queues: {error}")),
     })?;
+
+    // The table has no settings, and reading them for all queues would double the cost.
+    let mut detailed: Vec<_> =
+        summaries.iter_mut().filter(|queue| at.json || needs_settings(queue)).collect();
+    queues.add_settings(&mut detailed).wait()?;
 
     summaries.iter().for_each(warn_of_gaps);
     for name in denied {
