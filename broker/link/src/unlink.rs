@@ -24,10 +24,12 @@ pub(crate) async fn unlink(client: &Client, topics: &[(String, Option<Origin>)])
     for part in topics.chunks(TOPICS_AT_ONCE) {
         let origins: Vec<Option<String>> =
             part.iter().map(|(_, origin)| origin.as_ref().map(Origin::to_string)).collect();
-        let changes: Vec<_> = origins
+        let changes: Vec<Vec<_>> = origins
             .iter()
             .map(|origin| {
-                [(LINK_SOURCE.name, None), (LINK_PROBLEMS.name, None), (ORIGIN.name, origin.as_deref())]
+                // An unfinished restore has no new origin, and its own origin says that it is incomplete.
+                let origin = origin.as_deref().map(|origin| (ORIGIN.name, Some(origin)));
+                [(LINK_SOURCE.name, None), (LINK_PROBLEMS.name, None)].into_iter().chain(origin).collect()
             })
             .collect();
         let resources: Vec<_> =
