@@ -57,9 +57,7 @@ impl Queues {
     /// # Errors
     /// Also if a coordinator does not list its groups, because a queue could be missing then.
     pub async fn list(&self) -> Result<(Vec<QueueSummary>, Vec<String>), QueueError> {
-        self.client.metadata(None).await?;
-        let has_topic = |name: &str| self.client.leaders(name).is_some();
-        let list = self.client.list_share_groups(has_topic, usize::MAX, Instant::now() + LIST_WITHIN).await?;
+        let list = self.client.list_share_groups(|_| true, usize::MAX, Instant::now() + LIST_WITHIN).await?;
         if let Some(gap) = list.gaps.first() {
             return Err(QueueError::Unknown(format!("the list of queues is incomplete: {gap}")));
         }
@@ -74,6 +72,9 @@ impl Queues {
                 continue;
             }
 
+            if !self.has_visible_topic(&name).await? {
+                continue;
+            }
             match self.counted(&name).await {
                 Err(QueueError::Absent(_)) => {}
                 Err(QueueError::Client(error)) if error.is_denied() => denied.push(name),
@@ -85,6 +86,11 @@ impl Queues {
             self.add_letters(some).await?;
         }
         Ok((queues, denied))
+    }
+
+    async fn has_visible_topic(&self, name: &str) -> Result<bool, Error> {
+        let found = self.client.metadata(Some(&[name])).await?;
+        Ok(found.topics.iter().any(|topic| topic.error_code == 0))
     }
 
     /// One queue with its settings.
@@ -112,6 +118,7 @@ impl Queues {
     pub async fn add_settings(&self, queues: &mut [&mut QueueSummary]) -> Result<(), Error> {
         for some in queues.chunks_mut(QUEUES_PER_REQUEST) {
             let names: Vec<_> = some.iter().map(|queue| queue.name.as_str()).collect();
+            self.client.find_topics(names.clone()).await?;
             let groups =
                 self.client.describe_configs(ConfigResource::Group, &names, QueueSettings::OF_GROUP).await?;
             let topics =
