@@ -4,11 +4,12 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use broker_core::protocol::extensions::USERS_OF;
-use broker_core::service::group::{GroupName, GroupType, ListedGroup};
+use broker_core::service::group::{GroupName, GroupState, GroupType, ListedGroup};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::list_groups_request::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::{ListGroupsResponse, ListedGroup as WireGroup};
 use kafka_protocol::protocol::StrBytes;
+use manager_metadata::TopicId;
 use manager_metadata::access::{Operation, Resource};
 use manager_metadata::groups::ShareGroup;
 
@@ -48,7 +49,11 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     }
 
     let has_consumers = types(GroupType::Classic.as_str()) || types(GroupType::Consumer.as_str());
-    let consumers = if has_consumers { call.backend().list_groups().await } else { Ok(Vec::new()) };
+    let mut consumers = if has_consumers { call.backend().list_groups().await } else { Ok(Vec::new()) };
+    if let (Ok(consumers), Some(topics)) = (&mut consumers, &topics) {
+        keep_readers(&call, consumers, topics).await;
+    }
+
     let groups = consumers.and_then(|consumers| {
         let may_use = topics.as_ref().map(|topics| may_use(&call, topics));
         let is_user = |group: &ShareGroup| may_use.as_ref().is_none_or(|may_use| may_use(group));
@@ -76,10 +81,29 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     call.answer_of_any_size(&response).await
 }
 
+/// Removes the consumer groups that have no members and no offsets in these topics, if the client may know that.
+async fn keep_readers(call: &Call<'_>, groups: &mut Vec<ListedGroup>, topics: &[String]) {
+    let is_known_idle = |it: &ListedGroup| {
+        it.state == GroupState::Empty
+            && call.authorizer().may(Operation::Describe, Resource::Group(it.group.as_str()))
+    };
+    if !groups.iter().any(is_known_idle) {
+        return;
+    }
+
+    let unrelated = call.backend().groups_without_offsets(&ids_of(call, topics)).await;
+    let unrelated: HashSet<_> = unrelated.iter().map(GroupName::as_str).collect();
+    groups.retain(|it| !(unrelated.contains(it.group.as_str()) && is_known_idle(it)));
+}
+
+fn ids_of(call: &Call<'_>, topics: &[String]) -> Vec<TopicId> {
+    topics.iter().filter_map(|topic| call.backend().topic_id(topic)).map(|(id, _)| id).collect()
+}
+
 /// The result is false if the metadata shows that a group does not use these topics, and the client may know that.
 fn may_use(call: &Call<'_>, topics: &[String]) -> impl Fn(&ShareGroup) -> bool {
     let backend = call.backend();
-    let ids: Vec<_> = topics.iter().filter_map(|topic| backend.topic_id(topic)).map(|(id, _)| id).collect();
+    let ids = ids_of(call, topics);
     let sources = topics.iter().flat_map(|topic| backend.dead_letter_sources(topic));
     let names: HashSet<_> = sources.chain(topics.iter().cloned()).collect();
 

@@ -11,7 +11,7 @@ use broker_coordinators::group::Settings;
 use broker_coordinators::group::{FixedView, GroupRuntime, GroupStore, KnownTopic};
 use broker_core::service::group::*;
 use broker_core::service::{Catalog, Security};
-use manager_metadata::TopicName;
+use manager_metadata::{TopicId, TopicName};
 use parking_lot::Mutex;
 use raft_core::NodeId;
 
@@ -142,6 +142,10 @@ impl Groups for FakeBroker {
 
     async fn list_groups(&self) -> Result<Vec<ListedGroup>, GroupError> {
         self.groups().runtime.list()
+    }
+
+    async fn groups_without_offsets(&self, topics: &[TopicId]) -> Vec<GroupName> {
+        self.groups().store.lock().groups_without_offsets(topics)
     }
 
     async fn describe_group(&self, group: GroupName) -> Result<Option<GroupDescription>, GroupError> {

@@ -8,9 +8,10 @@ use async_trait::async_trait;
 use broker_coordinators::group::{GroupPartition, GroupRuntime};
 use broker_core::service::group::*;
 use broker_core::service::share::ShareGroups;
-use manager_metadata::InternalTopic;
+use futures_util::future::join_all;
 use manager_metadata::configs::cluster::groups::OFFSET_METADATA_MAX_BYTES;
 use manager_metadata::usage::Usage;
+use manager_metadata::{InternalTopic, TopicId};
 use raft_core::NodeId;
 
 use super::ClusterBackend;
@@ -157,6 +158,15 @@ impl Groups for ClusterBackend {
             }
         }
         Ok(groups)
+    }
+
+    async fn groups_without_offsets(&self, topics: &[TopicId]) -> Vec<GroupName> {
+        // Each read waits for a majority, which is needless for a partition without such groups.
+        let mut partitions = self.registry().group_partitions();
+        partitions.retain(|it| !it.read_local(|store| store.groups_without_offsets(topics)).is_empty());
+
+        let reads = partitions.iter().map(|it| it.read(|store| store.groups_without_offsets(topics)));
+        join_all(reads).await.into_iter().flatten().flatten().collect()
     }
 
     async fn describe_group(&self, group: GroupName) -> Result<Option<GroupDescription>, GroupError> {

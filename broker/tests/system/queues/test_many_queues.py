@@ -33,6 +33,7 @@ def test_a_deletion_and_a_redrive_notice_every_other_user_of_the_topics(mail: Ma
         node.run("group", "delete", "audit", "--yes")
 
     node.run("queue", "create", "images")
+    node.run("group", "reset-offsets", "gallery", "--topic", "images", "--to", "earliest")
     node.run("group", "alter", "images", "-c", "errors.deadletterqueue.topic.name=mail.dead")
     assert mail.json("delete")["topics"] == ["mail"]
 

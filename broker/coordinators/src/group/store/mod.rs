@@ -292,6 +292,13 @@ impl GroupStore {
         self.groups.values().flat_map(|stored| stored.offsets.topics()).chain(self.followed_topics())
     }
 
+    /// The groups that have no committed offset in any of these topics.
+    pub fn groups_without_offsets(&self, topics: &[TopicId]) -> Vec<GroupName> {
+        let unrelated =
+            self.groups.iter().filter(|(_, it)| !it.offsets.topics().any(|id| topics.contains(&id)));
+        unrelated.map(|(name, _)| name.clone()).collect()
+    }
+
     /// The first `limit` groups that [`Command::Expire`] would change at `now`. Looks at all offsets.
     pub fn expirable(&self, now: LogTime, retention: Duration, limit: usize) -> Vec<GroupName> {
         let groups = self.groups.iter().filter(|(name, _)| !self.has_pending(name)).filter(|(_, stored)| {

@@ -1,6 +1,7 @@
 //! What a broker does for groups.
 
 use async_trait::async_trait;
+use manager_metadata::TopicId;
 use raft_core::NodeId;
 
 use super::consumer::{ConsumerGroupDescription, ConsumerHeartbeat, ConsumerHeartbeatResponse};
@@ -75,6 +76,9 @@ pub trait Groups: Send + Sync + 'static {
 
     /// Lists the groups that this broker coordinates, without the share groups.
     async fn list_groups(&self) -> Result<Vec<ListedGroup>, GroupError>;
+
+    /// The groups of this broker that have no committed offset in any of these topics. In doubt, a group is left out.
+    async fn groups_without_offsets(&self, topics: &[TopicId]) -> Vec<GroupName>;
 
     /// Describes a classic group; `None` if there is no group with this name. Others are [`GroupError::OtherType`].
     async fn describe_group(&self, group: GroupName) -> Result<Option<GroupDescription>, GroupError>;
