@@ -165,7 +165,7 @@ fn mistakes_with_redrives_are_found() {
 fn mistakes_with_schedules_turns_holds_and_replacements_are_found() {
     assert_found(
         932_000_000_000,
-        &[("m241", 3, "X47"), ("m242", 1, "X48"), ("m243", 3, "X49"), ("m245", 1, "X50"), ("m246", 1, "X41")],
+        &[("m241", 3, "X47"), ("m242", 7, "X48"), ("m243", 6, "X49"), ("m245", 2, "X50"), ("m246", 1, "X41")],
     );
 }
 
