@@ -7,7 +7,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker_coordinators::group::{GroupPartition, GroupRuntime};
 use broker_core::service::group::*;
-use broker_core::service::share::ShareGroups;
 use futures_util::future::join_all;
 use manager_metadata::configs::cluster::groups::OFFSET_METADATA_MAX_BYTES;
 use manager_metadata::usage::Usage;
