@@ -99,7 +99,8 @@ class Stranger:
 
     def sqs_actions(self) -> dict[str, bool]:
         """The same for each action of SQS."""
-        actions = {action.name: action.parameters for action in sqs_actions("jobs", "jobs-dead", "receipt")}
+        samples = sqs_actions("jobs", "jobs-dead", "receipt", "task")
+        actions = {action.name: action.parameters for action in samples}
         return _each(actions, lambda name: self.sqs(name, actions[name])[0] != 403)
 
     def demands_certificate(self) -> bool:
