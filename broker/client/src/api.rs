@@ -2,9 +2,12 @@
 
 use std::ops::RangeInclusive;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+
+/// The client id of a broker's own requests. Quotas can name it.
+pub(crate) const CLIENT_ID: &str = "broker";
 
 /// A topic and the number of one of its partitions.
 pub type TopicPartition = (String, i32);
@@ -187,8 +190,27 @@ impl<R: Request + Sync> Encode for R {
     }
 }
 
+/// Encodes a request for the broker in which the client runs, without its length. Also returns the request's version.
+///
+/// # Errors
+/// If a field has no encoding in that version.
+pub fn encode_for_own_broker<R: Api>(request: &R) -> Result<(Bytes, i16), String> {
+    let version = *request.versions().end();
+    let header = RequestHeader::default()
+        .with_request_api_key(R::KEY)
+        .with_request_api_version(version)
+        .with_client_id(Some(StrBytes::from_static_str(CLIENT_ID)));
+
+    let mut frame = request.frame(header)?;
+    frame.advance(4);
+    Ok((frame.freeze(), version))
+}
+
 /// Decodes the response to a request, without its length.
-pub(crate) fn decode<R: Request>(mut frame: Bytes, version: i16) -> Result<R::Response, String> {
+///
+/// # Errors
+/// If the response is malformed.
+pub fn decode<R: Request>(mut frame: Bytes, version: i16) -> Result<R::Response, String> {
     ResponseHeader::decode(&mut frame, R::Response::header_version(version))
         .map_err(|why| why.to_string())?;
     R::Response::decode(&mut frame, version).map_err(|why| why.to_string())

@@ -7,11 +7,11 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use broker_client::api::Api;
+use broker_client::api::{Api, decode, encode_for_own_broker};
 use broker_client::retry::RetryPolicy;
 use broker_client::{Client, OwnBroker, broker_id};
 use broker_core::service::{Backend, TopicError, TopicInfo};
-use broker_kafka::Port;
+use broker_kafka::{LocalPort, Port};
 use broker_queues::Queues;
 use broker_schemas::Registry;
 use manager_metadata::TopicName;
@@ -65,6 +65,8 @@ pub struct Gateway {
     pub(crate) is_encrypted: bool,
     /// This broker's Kafka port, which keeps the quotas.
     pub port: Port,
+    /// The same port for sends, leases and acknowledgements that this broker leads.
+    local: LocalPort,
     /// Without encryption, the leaders apply a quota to leases. They would hold a lease until this time.
     throttled_until: Mutex<Instant>,
     /// Lets a search decode records.
@@ -135,6 +137,7 @@ impl Gateway {
             is_emulator: false,
             is_encrypted,
             auth: HttpAuth::new(port.authenticator()),
+            local: port.local(kafka, is_encrypted),
             port,
             throttled_until: Mutex::new(Instant::now()),
             schemas: None,
@@ -219,7 +222,21 @@ impl Gateway {
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, Failed> {
-        Ok(self.once.with_timeout(timeout).call(broker_id(broker), request).await?)
+        if broker == self.id && self.local.serves(R::KEY, request.record_bytes()) {
+            return self.call_locally(request, timeout).await;
+        }
+
+        // The box keeps the way through a connection out of the future of every request.
+        Ok(Box::pin(self.once.with_timeout(timeout).call(broker_id(broker), request)).await?)
+    }
+
+    async fn call_locally<R: Api>(&self, request: &R, within: Duration) -> Result<R::Response, Failed> {
+        let (frame, version) =
+            encode_for_own_broker(request).map_err(|why| Failed::Refused(HttpError::invalid(why)))?;
+
+        let answered = timeout_at(Instant::now() + within, self.local.answer(frame)).await;
+        let silent = |_| Err(format!("this broker did not respond within {within:.1?}"));
+        answered.unwrap_or_else(silent).and_then(|frame| decode::<R>(frame, version)).map_err(Failed::Unknown)
     }
 
     /// The use of the limits on requests.

@@ -171,7 +171,7 @@ where
 }
 
 /// Whether this client must log in, perhaps again, before it can do anything else.
-fn must_log_in(context: &ServerContext, session: &Session) -> bool {
+pub(crate) fn must_log_in(context: &ServerContext, session: &Session) -> bool {
     let has_ended = has_login_ended(session);
     if session.is_node() || session.user().is_some() && !has_ended {
         return false;

@@ -32,6 +32,7 @@ use crate::connection;
 use crate::context::ServerContext;
 use crate::limits::Limits;
 use crate::listener::{Encryption, Listener, Login};
+use crate::local::LocalPort;
 use crate::network_configs::{self, ConnectionConfigs};
 use crate::refusals::Harm;
 use crate::sasl::Authenticator;
@@ -103,10 +104,7 @@ impl Port {
     /// A connection of this broker to its own port at `address`. It takes no descriptor, and counts against no limit on
     /// connections. On an encrypted port it has the rights of a node, as it would with its certificate.
     pub fn connect_locally(&self, address: SocketAddr, is_encrypted: bool) -> DuplexStream {
-        let session = Session::new(address, address).with_encryption(is_encrypted);
-        let session = Arc::new(
-            session.with_certificate(is_encrypted.then_some(Identity::Node), &self.context.backend.access()),
-        );
+        let session = Arc::new(self.own_session(address, is_encrypted));
         let (client, server) = tokio::io::duplex(LOCAL_BUFFER_BYTES);
         let (read, write) = tokio::io::split(server);
         let serving = connection::serve(self.context.clone(), session, read, write, CancellationToken::new());
@@ -117,6 +115,16 @@ impl Port {
             }
         }));
         client
+    }
+
+    /// The same rights without a connection, for the requests that carry jobs.
+    pub fn local(&self, address: SocketAddr, is_encrypted: bool) -> LocalPort {
+        LocalPort::new(self.context.clone(), self.own_session(address, is_encrypted))
+    }
+
+    fn own_session(&self, address: SocketAddr, is_encrypted: bool) -> Session {
+        let session = Session::new(address, address).with_encryption(is_encrypted);
+        session.with_certificate(is_encrypted.then_some(Identity::Node), &self.context.backend.access())
     }
 
     /// Applies the cluster configs, now and at each change of the metadata, until the node stops.

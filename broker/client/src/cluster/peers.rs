@@ -21,14 +21,13 @@ use tokio::sync::Semaphore;
 
 use super::resolver::Addresses;
 use super::view::{Cluster, CoordinatorType, Leaders};
+use crate::api::CLIENT_ID;
 use crate::connection::{Connection, Stream, in_time};
 use crate::error::{Endpoint, Error, ErrorKind};
 use crate::pool::{Call, Connector, Pool, Reply};
 
 /// How long a broker may take to accept a connection, at each of its addresses.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Quotas can name it.
-const CLIENT_ID: &str = "broker";
 
 /// The broker in which a client runs.
 pub struct OwnBroker {
