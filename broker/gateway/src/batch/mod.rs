@@ -25,10 +25,14 @@ use self::placing::Placing;
 use self::sending::{Outcome, Placed};
 pub use self::separate::Sent;
 use crate::auth::Principal;
-use crate::error::{HttpError, json};
+use crate::error::{HttpError, json, with_json};
 use crate::gateway::Gateway;
+use crate::json_text::JsonText;
 use crate::naming::{Stored, idempotency_key};
 use crate::query::Query;
+
+/// The length of the longest result of a stored message without an id.
+const RESULT_BYTES_MAX: usize = 72;
 
 #[derive(Serialize)]
 struct Results<'a> {
@@ -109,6 +113,10 @@ fn place(
 
 /// As everywhere in this API, an error status other than 504 promises that nothing was written.
 fn respond(outcomes: &[Outcome]) -> Response {
+    if let Some(body) = plain_results(outcomes) {
+        return with_json(StatusCode::CREATED, body.into());
+    }
+
     let results: Vec<_> = outcomes.iter().map(result_of).collect();
     let errors = outcomes.iter().filter_map(|outcome| outcome.stored.as_ref().err());
     // The neighbours of a conflicting id have no fault of their own.
@@ -135,6 +143,23 @@ fn respond(outcomes: &[Outcome]) -> Response {
     };
 
     json(status, &Results { results, error: Some(error) })
+}
+
+/// The usual body, if all messages are stored and none has an id. It takes a fraction of the time of [`Results`].
+fn plain_results(outcomes: &[Outcome]) -> Option<Vec<u8>> {
+    let offset_of = |outcome: &Outcome| {
+        outcome.stored.as_ref().ok().filter(|it| **it == Stored::at(it.offset)).map(|it| it.offset)
+    };
+    let places: Vec<_> =
+        outcomes.iter().map(|it| Some((it.partition, offset_of(it)?))).collect::<Option<_>>()?;
+
+    let mut json = JsonText::within((places.len() + 1) * RESULT_BYTES_MAX);
+    json.raw(r#"{"results":["#).each(places, |json, (partition, offset)| {
+        json.raw(r#"{"result":"done","partition":"#).number(partition);
+        json.raw(r#","offset":"#).number(offset).raw("}");
+    });
+    json.raw("]}\n");
+    json.into_bytes()
 }
 
 fn result_of(outcome: &Outcome) -> MessageResult<'_> {
@@ -165,5 +190,17 @@ mod tests {
             assert_eq!(respond(&statuses.map(outcome)).status(), expected, "{statuses:?}");
         }
         assert!(matches!(result_of(&outcome(504)), MessageResult::Unknown { .. }));
+    }
+
+    #[test]
+    fn plain_results_are_what_serde_would_write() {
+        let outcomes = [(0, 7), (i32::MAX, i64::MAX)]
+            .map(|(partition, offset)| Outcome { partition, stored: Ok(Stored::at(offset)) });
+        let results = Results { results: outcomes.iter().map(result_of).collect(), error: None };
+        let expected = serde_json::to_string(&results).unwrap() + "\n";
+        assert_eq!(plain_results(&outcomes), Some(expected.into_bytes()));
+
+        let with_id = Outcome { partition: 0, stored: Ok(Stored::new(7, None, 0)) };
+        assert_eq!(plain_results(&[with_id]), None);
     }
 }

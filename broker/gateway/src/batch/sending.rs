@@ -116,7 +116,13 @@ fn pack(messages: Vec<Placed>, room: usize) -> Vec<Packed> {
     let mut batches = Vec::new();
 
     while let Some(first) = messages.next() {
-        let mut batch = Packed::default();
+        // Usually all messages fit into the first batch.
+        let count = if batches.is_empty() { messages.len() + 1 } else { 0 };
+        let mut batch = Packed {
+            indexes: Vec::with_capacity(count),
+            records: Vec::with_capacity(count),
+            ..Packed::default()
+        };
         batch.add(first);
         while let Some(next) = messages.next_if(|next| batch.has_room(next, room)) {
             batch.add(next);

@@ -75,8 +75,8 @@ pub(super) struct Acknowledgements {
 }
 
 impl Acknowledgements {
-    pub(super) fn new(acks: BTreeMap<Receipt, AcknowledgeType>) -> Self {
-        let acks: Vec<_> = acks.into_iter().collect();
+    /// `acks` are sorted by their receipts, which all differ.
+    pub(super) fn new(acks: Vec<(Receipt, AcknowledgeType)>) -> Self {
         let batches = acks.chunk_by(|(one, _), (next, _)| one.holder == next.holder);
         let batch = |it: &[(Receipt, AcknowledgeType)]| AckBatch {
             holder: it[0].0.holder,

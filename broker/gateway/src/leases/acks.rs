@@ -72,7 +72,7 @@ impl Acks {
         Ok(Remarks { lock, ..Remarks::new(self.delay_ms.map(Duration::from_millis), self.reason.take()) })
     }
 
-    fn by_receipt(self) -> Result<BTreeMap<Receipt, AcknowledgeType>, HttpError> {
+    fn by_receipt(self) -> Result<Vec<(Receipt, AcknowledgeType)>, HttpError> {
         let lists = [
             (self.accept, AcknowledgeType::Accept),
             (self.release, AcknowledgeType::Release),
@@ -90,13 +90,12 @@ impl Acks {
             acks.extend(list.into_iter().map(|receipt| (receipt, ack_type)));
         }
 
-        // A sorted list becomes a map much faster than its elements are inserted.
         acks.sort_unstable_by_key(|(receipt, _)| *receipt);
         if let Some(twice) = acks.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             let text = twice[0].0.text();
             return Err(HttpError::invalid(format!("receipt '{text}' appears twice: list it only once")));
         }
-        Ok(acks.into_iter().collect())
+        Ok(acks)
     }
 }
 

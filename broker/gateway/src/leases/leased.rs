@@ -2,8 +2,9 @@
 
 use broker_core::record::named::write_identity;
 
-use super::acknowledgements::Outcomes;
+use super::acknowledgements::{Outcome, Outcomes};
 use super::acquired::Job;
+use super::receipt::ReceiptWriter;
 use crate::consuming::FETCH_BYTES;
 use crate::json_text::JsonText;
 
@@ -37,6 +38,7 @@ impl Leased<'_> {
     pub(super) fn within(&self, limit: usize) -> JsonText {
         let mut json = JsonText::within(limit);
         let mut scratch = String::with_capacity(JOB_BYTES);
+        let mut receipts = ReceiptWriter::default();
 
         json.raw("{");
         if self.names_queue {
@@ -44,15 +46,19 @@ impl Leased<'_> {
         }
         if let Some(results) = self.results {
             json.raw(r#""results":{"#).each(results, |json, (receipt, outcome)| {
-                scratch.clear();
-                receipt.write_to(&mut scratch);
-                json.raw("\"").raw(&scratch).raw("\":").value(outcome);
+                json.raw("\"").raw(receipts.text_of(receipt));
+                match outcome {
+                    Outcome::Done => json.raw(r#"":"done""#),
+                    rare => json.raw("\":").value(rare),
+                };
             });
             json.raw("},");
         }
 
         json.raw(r#""messages":["#)
-            .each(self.jobs, |json, job| self.write_job(json, job, &mut scratch))
+            .each(self.jobs, |json, job| {
+                self.write_job(json, job, receipts.text_of(&job.receipt), &mut scratch)
+            })
             .raw("]");
         if let Some(lock_ms) = self.lock_ms {
             json.raw(r#","lock_ms":"#).number(lock_ms);
@@ -67,14 +73,12 @@ impl Leased<'_> {
         draft.into_bytes().unwrap_or_else(|| self.complete(self.within(length)))
     }
 
-    fn write_job(&self, json: &mut JsonText, job: &Job, scratch: &mut String) {
+    fn write_job(&self, json: &mut JsonText, job: &Job, receipt: &str, scratch: &mut String) {
         let partition = job.message.partition;
         let content = &job.message.content;
         job.message.write_fields(json.raw("{"));
 
-        scratch.clear();
-        job.receipt.write_to(scratch);
-        json.raw(r#","receipt":""#).raw(scratch.as_str());
+        json.raw(r#","receipt":""#).raw(receipt);
         json.raw(r#"","deliveries":"#).number(job.deliveries);
         json.raw(r#","id":""#).number(partition).raw(":").number(content.offset.as_i64());
 
@@ -89,7 +93,6 @@ mod tests {
     use broker_core::record::{Content, Offset};
     use bytes::Bytes;
 
-    use super::super::acknowledgements::Outcome;
     use super::super::receipt::Receipt;
     use super::*;
     use crate::message::Message;

@@ -2,6 +2,7 @@
 //! partition, the offset, the leader's term and the owner of the lock.
 
 use std::fmt;
+use std::str::FromStr;
 
 use data_encoding::HEXLOWER;
 use kafka_protocol::protocol::StrBytes;
@@ -41,36 +42,25 @@ impl Receipt {
 
     /// Reads a receipt, only in the spelling in which it was written.
     pub fn parse(text: &str) -> Option<Self> {
-        let mut parts = text.splitn(5, '.');
-        let topic = u32::from_str_radix(parts.next()?, 16).ok()?;
-        let partition: i32 = parts.next()?.parse().ok()?;
-        let offset: i64 = parts.next()?.parse().ok()?;
-        let term: i32 = parts.next()?.parse().ok()?;
-        let owner = Uuid::try_parse(parts.next()?).ok()?;
+        let (topic, rest) = text.as_bytes().split_first_chunk::<8>()?;
+        let (numbers, owner) = rest.split_last_chunk::<32>()?;
+        let mut numbers = numbers.strip_prefix(b".")?.strip_suffix(b".")?.splitn(3, |byte| *byte == b'.');
 
-        let receipt = Self { topic, holder: Holder { partition, term, owner }, offset };
-        let is_negative = partition < 0 || offset < 0 || term < 0;
-        (!is_negative && receipt.text() == text).then_some(receipt)
+        let partition = decimal(numbers.next()?)?;
+        let offset = decimal(numbers.next()?)?;
+        let term = decimal(numbers.next()?)?;
+        let owner = Uuid::from_bytes(hex(owner)?);
+
+        Some(Self {
+            topic: u32::from_be_bytes(hex(topic)?),
+            holder: Holder { partition, term, owner },
+            offset,
+        })
     }
 
     /// What a worker gets.
     pub fn text(&self) -> String {
-        let mut text = String::with_capacity(TEXT_BYTES_MAX);
-        self.write_to(&mut text);
-        text
-    }
-
-    /// Appends its text. With `core::fmt`, that took a tenth of the CPU time for a batch of jobs.
-    pub(super) fn write_to(&self, text: &mut String) {
-        let Self { topic, holder: Holder { partition, term, owner }, offset } = *self;
-
-        HEXLOWER.encode_append(&topic.to_be_bytes(), text);
-        for number in [partition.into(), offset, term.into()] {
-            text.push('.');
-            text.push_str(itoa::Buffer::new().format(number));
-        }
-        text.push('.');
-        text.push_str(owner.simple().encode_lower(&mut Uuid::encode_buffer()));
+        ReceiptWriter::default().text_of(self).to_owned()
     }
 
     /// The same receipt for an acknowledgement that names the record and not its lock. Such receipts of different
@@ -86,9 +76,59 @@ impl Receipt {
     }
 }
 
+/// A number without a sign or a leading zero.
+fn decimal<T: FromStr>(digits: &[u8]) -> Option<T> {
+    let is_plain = matches!(digits, [b'0'] | [b'1'..=b'9', ..]);
+    std::str::from_utf8(digits).ok().filter(|_| is_plain)?.parse().ok()
+}
+
+/// There must be two digits for each byte.
+fn hex<const BYTES: usize>(digits: &[u8]) -> Option<[u8; BYTES]> {
+    let mut bytes = [0; BYTES];
+    HEXLOWER.decode_mut(digits, &mut bytes).ok().map(|_| bytes)
+}
+
+/// Writes receipts. Those of one lease differ only in their offsets, so the other parts are formatted once.
+#[derive(Default)]
+pub(super) struct ReceiptWriter {
+    /// The topic and the holder of the last receipt.
+    lease: Option<(u32, Holder)>,
+    text: String,
+    /// Where the offset begins in `text`, and what follows the offset.
+    offset_at: usize,
+    tail: String,
+}
+
+impl ReceiptWriter {
+    pub(super) fn text_of(&mut self, receipt: &Receipt) -> &str {
+        let Receipt { topic, holder, offset } = *receipt;
+        if self.lease.replace((topic, holder)) != Some((topic, holder)) {
+            self.begin_lease(topic, holder);
+        }
+
+        self.text.truncate(self.offset_at);
+        self.text.push_str(itoa::Buffer::new().format(offset));
+        self.text.push_str(&self.tail);
+        &self.text
+    }
+
+    fn begin_lease(&mut self, topic: u32, Holder { partition, term, owner }: Holder) {
+        self.text.clear();
+        self.text.reserve(TEXT_BYTES_MAX);
+        HEXLOWER.encode_append(&topic.to_be_bytes(), &mut self.text);
+        self.text.extend([".", itoa::Buffer::new().format(partition), "."]);
+        self.offset_at = self.text.len();
+
+        self.tail.clear();
+        self.tail.reserve(TEXT_BYTES_MAX);
+        self.tail.extend([".", itoa::Buffer::new().format(term), "."]);
+        self.tail.push_str(owner.simple().encode_lower(&mut Uuid::encode_buffer()));
+    }
+}
+
 impl Serialize for Receipt {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&self.text())
+        serializer.serialize_str(ReceiptWriter::default().text_of(self))
     }
 }
 
@@ -132,5 +172,19 @@ mod tests {
             assert_eq!(Receipt::parse(&text.replace(old, new)), None, "{new}");
         }
         (0..text.len()).for_each(|length| assert_eq!(Receipt::parse(&text[..length]), None));
+        assert_eq!(Receipt::parse("0000000A.2.41.7.9b1e0c5d7a3f4e21b6c8d0f2a4e6c8d0"), None);
+    }
+
+    #[test]
+    fn a_writer_follows_changes_of_the_offset_and_of_the_lease() {
+        let mut writer = ReceiptWriter::default();
+        for text in [
+            "1f0c77ab.0.1000.0.9b1e0c5d7a3f4e21b6c8d0f2a4e6c8d0",
+            "1f0c77ab.0.9.0.9b1e0c5d7a3f4e21b6c8d0f2a4e6c8d0",
+            "1f0c77ab.12.9.3.00000000000000000000000000000000",
+            "00000001.12.0.3.00000000000000000000000000000000",
+        ] {
+            assert_eq!(writer.text_of(&Receipt::parse(text).expect("a receipt")), text);
+        }
     }
 }

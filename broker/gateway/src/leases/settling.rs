@@ -41,17 +41,17 @@ impl Leases {
         remarks: &Remarks,
     ) -> Result<(Outcomes, Option<HttpError>), HttpError> {
         let (outcomes, trouble, _) =
-            self.acknowledge_and_lease(principal, queue, acks, remarks, None).await?;
+            self.acknowledge_and_lease(principal, queue, Vec::from_iter(acks), remarks, None).await?;
         Ok((outcomes, trouble))
     }
 
     /// The same, and tries to lease with the same request to the leader. There is a round only if all outcomes are
-    /// done. Pass the round on without a wait, because nothing gives its messages back.
+    /// done. Pass the round on without a wait, because nothing gives its messages back. `acks` are sorted.
     pub(super) async fn acknowledge_and_lease(
         &self,
         principal: &Principal,
         (topic, consumer): (&Arc<TopicInfo>, &str),
-        mut acks: BTreeMap<Receipt, AcknowledgeType>,
+        mut acks: Vec<(Receipt, AcknowledgeType)>,
         remarks: &Remarks,
         next: Option<NextLease>,
     ) -> Result<(Outcomes, Option<HttpError>, Option<Round>), HttpError> {
@@ -59,17 +59,14 @@ impl Leases {
         self.check_registered(topic, consumer).await?;
 
         let mut topic = topic.clone();
-        if acks.keys().any(|receipt| receipt.is_of(topic.id) && !has_partition(&topic, receipt)) {
+        if acks.iter().any(|(receipt, _)| receipt.is_of(topic.id) && !has_partition(&topic, receipt)) {
             // Another broker may have leased from a partition that is too new for this broker.
             self.backend.catch_up(CATCH_UP_WITHIN).await?;
             topic = self.topic(&topic.name).await?;
         }
 
         let is_known = |receipt: &Receipt| receipt.is_of(topic.id) && has_partition(&topic, receipt);
-        let foreign: Vec<_> = acks.keys().copied().filter(|receipt| !is_known(receipt)).collect();
-        for receipt in &foreign {
-            acks.remove(receipt);
-        }
+        let foreign: Vec<_> = acks.extract_if(.., |(receipt, _)| !is_known(receipt)).collect();
 
         let deadline = Instant::now() + RETRY_TIMEOUT;
         let mut acks = Acknowledgements::new(acks);
@@ -84,7 +81,7 @@ impl Leases {
         }
 
         let (mut outcomes, trouble) = self.send_until(deadline, &topic, consumer, acks, remarks).await;
-        outcomes.extend(foreign.into_iter().map(|receipt| (receipt, Outcome::Lost)));
+        outcomes.extend(foreign.into_iter().map(|(receipt, _)| (receipt, Outcome::Lost)));
         Ok((outcomes, trouble, round))
     }
 
@@ -96,8 +93,8 @@ impl Leases {
         acks: BTreeMap<Receipt, AcknowledgeType>,
         remarks: &Remarks,
     ) -> (Outcomes, Option<HttpError>) {
-        self.send_until(Instant::now() + RETRY_TIMEOUT, topic, consumer, Acknowledgements::new(acks), remarks)
-            .await
+        let acks = Acknowledgements::new(Vec::from_iter(acks));
+        self.send_until(Instant::now() + RETRY_TIMEOUT, topic, consumer, acks, remarks).await
     }
 
     async fn send_until(
