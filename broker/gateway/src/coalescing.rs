@@ -1,7 +1,7 @@
 //! Lets requests that wait for the same thing share one call to a leader.
 //!
-//! No timer collects them. A request goes at once if fewer than [`Part::IN_FLIGHT`] calls are on their way, and otherwise with all
-//! others that wait when one of those returns.
+//! No timer collects them. A request goes at once if few others are on their way. Otherwise it waits until enough
+//! requests have joined it, or until a call returns.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
@@ -13,6 +13,10 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::gateway::Gateway;
+
+/// A call costs far more than a part in it. So a further call starts only once the waiting parts, multiplied by this
+/// factor, are as many as the parts on their way.
+const WAITING_FACTOR: usize = 2;
 
 /// The work of one request.
 pub(crate) trait Part: Sized + Send + 'static {
@@ -44,8 +48,16 @@ pub(crate) struct Coalescer<P: Part>(Mutex<HashMap<P::Key, Line<P>>>);
 struct Line<P: Part> {
     waiting: VecDeque<(P, oneshot::Sender<P::Outcome>)>,
     callers: usize,
+    /// The parts of the calls that have not returned.
+    on_their_way: usize,
     /// Whether a caller has started, and has not taken its first parts yet.
     is_gathering: bool,
+}
+
+impl<P: Part> Line<P> {
+    fn is_worth_a_call(&self) -> bool {
+        self.waiting.len() * WAITING_FACTOR >= self.on_their_way
+    }
 }
 
 impl<P: Part> Default for Coalescer<P> {
@@ -58,32 +70,45 @@ impl<P: Part> Coalescer<P> {
     /// Queues a part. Returns whether another caller must start.
     fn push(&self, key: &P::Key, part: P, sender: oneshot::Sender<P::Outcome>) -> bool {
         let mut lines = self.0.lock();
-        let empty = || Line { waiting: VecDeque::new(), callers: 0, is_gathering: false };
+        let empty = || Line { waiting: VecDeque::new(), callers: 0, on_their_way: 0, is_gathering: false };
         let line = lines.entry(key.clone()).or_insert_with(empty);
+        line.waiting.push_back((part, sender));
+
         // A caller that has not taken its parts yet takes this one too.
-        let starts = line.callers < P::IN_FLIGHT && (line.waiting.is_empty() || line.callers == 0);
+        let starts = line.callers < P::IN_FLIGHT && !line.is_gathering && line.is_worth_a_call();
         line.callers += usize::from(starts);
         line.is_gathering |= starts;
-        line.waiting.push_back((part, sender));
         starts
     }
 
     /// The parts of the next call, without those whose requests have gone. If there are none, the caller has ended.
-    fn take(&self, key: &P::Key, mut room: usize) -> (Vec<P>, Vec<oneshot::Sender<P::Outcome>>) {
+    /// `returned` is the number of parts in the caller's last call.
+    fn take(
+        &self,
+        key: &P::Key,
+        mut room: usize,
+        returned: usize,
+    ) -> (Vec<P>, Vec<oneshot::Sender<P::Outcome>>) {
         let mut lines = self.0.lock();
         let mut parts = Vec::new();
         let mut senders = Vec::new();
 
         let Some(line) = lines.get_mut(key) else { return (parts, senders) };
         line.is_gathering = false;
+        line.on_their_way = line.on_their_way.saturating_sub(returned);
         line.waiting.retain(|(_, sender)| !sender.is_closed());
-        while line.waiting.front().is_some_and(|(part, _)| parts.is_empty() || part.size() <= room)
+
+        let is_worth_a_call = line.is_worth_a_call();
+        while is_worth_a_call
+            && line.waiting.front().is_some_and(|(part, _)| parts.is_empty() || part.size() <= room)
             && let Some((part, sender)) = line.waiting.pop_front()
         {
             room = room.saturating_sub(part.size());
             parts.push(part);
             senders.push(sender);
         }
+
+        line.on_their_way += parts.len();
         line.callers = line.callers.saturating_sub(usize::from(parts.is_empty()));
         if line.callers == 0 {
             lines.remove(key);
@@ -146,11 +171,14 @@ impl<P: Part> Coalescer<P> {
             tokio::task::yield_now().await;
         }
 
+        let mut returned = 0;
         loop {
-            let (parts, senders) = self.take(&key, P::room(&gateway, &key));
+            let (parts, senders) = self.take(&key, P::room(&gateway, &key), returned);
             if parts.is_empty() {
                 return;
             }
+
+            returned = parts.len();
             for (sender, outcome) in senders.into_iter().zip(P::call(&gateway, &key, parts).await) {
                 if let Err(outcome) = sender.send(outcome) {
                     P::unclaimed(&gateway, &key, outcome);
@@ -207,14 +235,36 @@ mod tests {
             requests.extend((part != 5).then_some(outcome));
             coalescer.push(&(), part, sender)
         };
-        let take = || coalescer.take(&(), 10).0;
+        let take = |returned| coalescer.take(&(), 10, returned).0;
         assert!(push(1) && !push(2) && coalescer.is_gathering(&()));
-        assert_eq!(take(), [1, 2]);
+        assert_eq!(take(0), [1, 2]);
         assert!(push(99), "a second caller");
-        assert_eq!(take(), [99]);
+        assert_eq!(take(0), [99]);
         assert_eq!([4, 5, 6, 7].map(&mut push), [false; 4]);
         assert!(!coalescer.is_gathering(&()), "these wait for a call to return");
-        assert_eq!([take(), take(), take()], [vec![4, 6], vec![7], vec![]]);
-        assert!(!coalescer.0.lock().is_empty() && take().is_empty() && coalescer.0.lock().is_empty());
+        assert_eq!([take(2), take(1), take(2)], [vec![4, 6], vec![7], vec![]]);
+        assert!(!coalescer.0.lock().is_empty() && take(1).is_empty() && coalescer.0.lock().is_empty());
+    }
+
+    #[test]
+    fn few_parts_wait_for_a_large_call_and_many_parts_do_not() {
+        let coalescer = Coalescer::<usize>::default();
+        let mut requests = Vec::new();
+        let mut push = || {
+            let (sender, outcome) = oneshot::channel();
+            requests.push(outcome);
+            coalescer.push(&(), 1, sender)
+        };
+        let take = |returned| coalescer.take(&(), 100, returned).0.len();
+
+        assert_eq!([(); 6].map(|()| push()), [true, false, false, false, false, false]);
+        assert_eq!(take(0), 6);
+        assert_eq!([(); 3].map(|()| push()), [false, false, true]);
+        assert_eq!(take(0), 3);
+
+        assert!(!push());
+        assert_eq!(take(3), 0, "the part is left to the first caller");
+        assert_eq!([take(6), take(1)], [1, 0]);
+        assert!(coalescer.0.lock().is_empty());
     }
 }
