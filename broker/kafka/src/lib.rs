@@ -4,7 +4,7 @@
 //! traits of [`service`](broker_core::service). A request passes through these modules:
 //!
 //! - `server` accepts the client on a `listener`, `connection` reads its requests and writes the responses in the
-//!   same order.
+//!   same order. `local` serves the broker's own gateway without a connection.
 //! - `clients` and `pool` give each client its share of the connections and of the memory.
 //! - `wire` decodes requests and encodes responses.
 //! - `sasl` checks who a client is.

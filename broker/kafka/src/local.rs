@@ -108,3 +108,25 @@ impl Drop for LocalResponse {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_request_continues_after_its_caller_has_gone() {
+        let (commit, committed) = oneshot::channel();
+        let (end, ended) = oneshot::channel();
+        let response = LocalResponse(Some(Box::pin(async move {
+            end.send(committed.await).expect("the test waits");
+            Ok(Bytes::new())
+        })));
+
+        assert_eq!(response.now_or_never(), None);
+        commit.send(7).expect("the request still waits");
+        assert_eq!(ended.await, Ok(Ok(7)));
+    }
+}
