@@ -399,7 +399,7 @@ fn a_snapshot_arrives_in_small_packets_over_a_lossy_network() {
     let mut group = Group::new(3, small_limits());
     group.network = without(3);
     group.propose(0..100);
-    assert!(group.replicas[0].raft().log().len() <= 15);
+    assert!(group.replicas[0].raft().log().before().index > group.replicas[2].applied());
 
     let mut count = 0;
     group.network = Box::new(move |packet| {

@@ -70,11 +70,15 @@ struct Group {
 
 impl Group {
     fn new(command_bytes: u64) -> Self {
+        Self::with_settings(command_bytes, &Settings::default())
+    }
+
+    fn with_settings(command_bytes: u64, settings: &Settings) -> Self {
         let records = [1, 2, 3].map(|node| Record::format(NodeId::new(node), node.into()));
         let founders = Configuration::new(records.iter().map(Record::replica)).unwrap();
         let open = |record: Record<u64>| {
             let seed = record.replica().node.as_u64();
-            DurableReplica::open([record], Heap::default(), &founders, Settings::default(), seed, Time::ZERO)
+            DurableReplica::open([record], Heap::default(), &founders, settings.clone(), seed, Time::ZERO)
                 .unwrap()
         };
 
@@ -220,6 +224,54 @@ fn a_snapshot_arrives_without_waste() {
 
         group.assert_completes(3 * MB, 3 * MB);
     }
+}
+
+#[test]
+fn a_snapshot_arrives_while_many_small_commands_are_applied() {
+    let mut settings = Settings::default();
+    settings.snapshot_interval = 100;
+    settings.max_retained_entries = 1_000;
+    let mut group = Group::with_settings(4 * MB, &settings);
+    group.isolated = Some(2);
+    group.propose();
+    group.run_for(120_000);
+    group.replicas[0].take_snapshot();
+
+    // The snapshot takes over 3 s, during which the group applies over 3,000 commands.
+    group.isolated = None;
+    group.links = Links { megabits: 10, ..FAST };
+    group.command_bytes = 8;
+    let before = group.sent_bytes;
+    let end = group.now.after(Duration::from_secs(6));
+    while group.now < end {
+        (0..100).for_each(|_| group.propose());
+        group.run_for(50);
+    }
+
+    let [leader, _, laggard] = [0, 1, 2].map(|at| group.replicas[at].applied());
+    assert!(leader.as_u64() > 6_000 && leader.since(laggard) <= 200, "{laggard:?} of {leader:?}");
+    assert!(group.sent_bytes - before < 5 * MB, "{} bytes", group.sent_bytes - before);
+}
+
+#[test]
+fn snapshots_are_taken_in_proportion_to_the_commands() {
+    let mut group = Group::new(4 * MB);
+    group.propose();
+    group.run_for(1_000);
+    group.replicas[1].take_snapshot();
+    let first = group.replicas[1].raft().log().before().index;
+
+    // Each entry counts as 32 bytes, so 62,500 entries are half as large as the snapshot.
+    group.command_bytes = 8;
+    let mut snapshots = vec![first];
+    for _ in 0..70 {
+        (0..1_000).for_each(|_| group.propose());
+        group.run_for(50);
+        snapshots.push(group.replicas[1].raft().log().before().index);
+    }
+
+    snapshots.dedup();
+    assert_eq!(Vec::from_iter(snapshots.iter().map(|last| last.since(first))), [0, 63_000]);
 }
 
 #[test]

@@ -468,20 +468,32 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
 
     fn is_snapshot_due(&self) -> bool {
         let latest = self.snapshots.latest();
-        self.applied.since(latest.snapshot.last.index) >= self.settings.snapshot_interval
-            || self.applied_bytes >= self.settings.snapshot_bytes.max(latest.state.len() as u64)
+        let state_bytes = latest.state.len() as u64;
+        let has_many_entries =
+            self.applied.since(latest.snapshot.last.index) >= self.settings.snapshot_interval;
+
+        has_many_entries && self.applied_bytes >= state_bytes / 2
+            || self.applied_bytes >= self.settings.snapshot_bytes.max(state_bytes)
     }
 
     /// The last applied entry that the log must drop, even if a slow peer still needs that entry.
     fn retention_limit(&self) -> LogIndex {
-        let max_bytes = self.settings.max_retained_bytes.max(self.snapshots.latest().state.len() as u64);
+        let state_bytes = self.snapshots.latest().state.len() as u64;
+        // A peer that is fetching a snapshot would have to start again.
+        let max_entries =
+            if self.snapshots.is_offering() { u64::MAX } else { self.settings.max_retained_entries };
+
         let mut applied =
             self.entries.after(LogIndex::ZERO).rev().skip_while(|entry| entry.id.index > self.applied);
         let mut bytes: u64 = 0;
 
         let too_old = applied.find(|entry| {
             bytes = bytes.saturating_add(entry_bytes::<M>(&entry.payload));
-            bytes > max_bytes || self.applied.since(entry.id.index) >= self.settings.max_retained_entries
+            let exceeds_limit =
+                bytes > self.settings.max_retained_bytes || self.applied.since(entry.id.index) >= max_entries;
+
+            // A log that is smaller than the snapshot reaches a peer sooner than the snapshot.
+            exceeds_limit && bytes > state_bytes
         });
         too_old.map_or(LogIndex::ZERO, |entry| entry.id.index)
     }

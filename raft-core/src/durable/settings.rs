@@ -10,15 +10,16 @@ use crate::options::{Options, OptionsError};
 pub struct Settings {
     /// The options of the core. [`Options::max_append_bytes`] also limits the part of a snapshot in one packet.
     pub options: Options,
-    /// The replica takes a snapshot when it has applied this many entries since the last snapshot. At least 1. Default
-    /// 10,000.
+    /// The replica takes a snapshot when it has applied this many entries since the last snapshot, and those
+    /// entries are at least half as large as that snapshot. At least 1. Default 10,000.
     pub snapshot_interval: u64,
     /// The replica also takes a snapshot when it has applied this many bytes since the last snapshot, or as many bytes as that
     /// snapshot has, if they are more. [`StateMachine::command_bytes`](super::StateMachine::command_bytes) gives the size of a
     /// command. At least 1. Default 64 MiB.
     pub snapshot_bytes: u64,
-    /// The most entries before the latest snapshot that a leader keeps in memory for slow peers. A peer that lags further
-    /// receives a snapshot. Default 100,000.
+    /// The most entries before the latest snapshot that a leader keeps in memory for slow peers. A peer that lags
+    /// further receives a snapshot. The limit applies only if the entries are larger than the snapshot, and not while a
+    /// peer fetches a snapshot. Default 100,000.
     pub max_retained_entries: u64,
     /// The same limit in bytes. If the latest snapshot is larger, its size is the limit. Default 64 MiB.
     pub max_retained_bytes: u64,

@@ -35,6 +35,11 @@ impl Snapshots {
         }
     }
 
+    /// Whether a peer has been offered a snapshot that it has not installed yet.
+    pub(super) fn is_offering(&self) -> bool {
+        !self.offered.is_empty()
+    }
+
     /// The chunk that `peer` asks for. `None` if the peer was not offered that snapshot.
     pub(super) fn chunk(&self, peer: NodeId, position: Position, max_bytes: u64) -> Option<Chunk> {
         let image = self.offered.get(&peer).filter(|image| image.snapshot.last == position.last)?;
