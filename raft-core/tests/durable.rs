@@ -399,7 +399,8 @@ fn a_snapshot_arrives_in_small_packets_over_a_lossy_network() {
     let mut group = Group::new(3, small_limits());
     group.network = without(3);
     group.propose(0..100);
-    assert!(group.replicas[0].raft().log().before().index > group.replicas[2].applied());
+    // The snapshot of 89 commands is as large as 22 entries, and 11 entries follow it.
+    assert_eq!(group.replicas[0].raft().log().len(), 22 + 11);
 
     let mut count = 0;
     group.network = Box::new(move |packet| {
@@ -409,6 +410,23 @@ fn a_snapshot_arrives_in_small_packets_over_a_lossy_network() {
     });
     group.run(2_000);
     assert_eq!(group.commands(2), (0..100).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_count_of_entries_does_not_shorten_the_log_during_a_download() {
+    let mut group = Group::new(3, small_limits());
+    group.network = without(3);
+    group.propose(0..100);
+
+    // The peer learns of the snapshot at index 90, but gets no chunk.
+    group.network = Box::new(|packet| packet.message().is_some());
+    group.run(200);
+    group.propose(100..400);
+    assert_eq!(group.replicas[0].raft().log().before().index.as_u64(), 90);
+
+    group.network = Box::new(|_| true);
+    group.run(5_000);
+    assert_eq!(group.commands(2), (0..400).collect::<Vec<_>>());
 }
 
 #[test]
