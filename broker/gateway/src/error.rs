@@ -46,6 +46,7 @@ impl From<TopicError> for HttpError {
             TopicError::Exists { .. }
             | TopicError::DeletionDisabled
             | TopicError::NotBackedUp { .. }
+            | TopicError::OfQueue { .. }
             | TopicError::UnfinishedJobs { .. } => StatusCode::CONFLICT,
             TopicError::Absent { .. } | TopicError::AbsentId { .. } => StatusCode::NOT_FOUND,
             TopicError::BeingCreated { .. }

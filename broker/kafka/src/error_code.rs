@@ -169,6 +169,7 @@ pub(crate) fn of_topic(error: &TopicError) -> ResponseError {
         TopicError::Unsupported { .. } | TopicError::BrokerConfig(_) => ResponseError::InvalidRequest,
         TopicError::SameSource { .. }
         | TopicError::NotBackedUp { .. }
+        | TopicError::OfQueue { .. }
         | TopicError::UnfinishedJobs { .. } => ResponseError::PolicyViolation,
         TopicError::NotSuperuser => ResponseError::ClusterAuthorizationFailed,
         TopicError::NoManagers | TopicError::Stopping => ResponseError::NotController,

@@ -115,6 +115,15 @@ pub enum TopicError {
         /// Its partitions.
         partitions: usize,
     },
+    /// The topic stores the jobs of a queue, whose other parts would outlive the topic.
+    #[error(
+        "topic '{name}' stores the jobs of a queue. To delete the queue with its settings and its failed jobs, run: \
+         flotilla queue delete {name}"
+    )]
+    OfQueue {
+        /// The name of the topic and of the queue.
+        name: String,
+    },
     /// New partitions would move the keys of an ordered group.
     #[error(
         "the ordered queue '{}' {}, and new partitions would let later jobs of a key overtake them. Stop the senders, \

@@ -31,6 +31,8 @@ impl ClusterBackend {
         timeout: Duration,
     ) -> Result<Arc<TopicInfo>, TopicError> {
         let begun = Instant::now();
+        self.check_no_queue(&topic, timeout).await?;
+
         let Some(backed_up) = self.find_backed_up(&topic, timeout).await? else {
             return self.topic_changes.delete(topic, timeout).await;
         };
@@ -60,6 +62,34 @@ impl ClusterBackend {
         let uploaded = self.upload_last_records(&backed_up, timeout).await;
         completion::reopen(self, backed_up.id).await;
         uploaded
+    }
+
+    /// Refuses the topic of a queue, because a new queue of that name would inherit the pause, the settings and the
+    /// failed jobs. The deletion of a queue deletes the group first, and so passes.
+    async fn check_no_queue(&self, topic: &TopicRef, timeout: Duration) -> Result<(), TopicError> {
+        if self.queue_of(topic).is_none() {
+            return Ok(());
+        }
+
+        // Another broker may have just deleted the group.
+        let current = self.client.with_timeout(timeout.max(UPLOAD_TIME_MIN)).read_current().await;
+        current.map_err(|_| TopicError::NoManagers)?;
+        self.queue_of(topic).map_or(Ok(()), |name| Err(TopicError::OfQueue { name }))
+    }
+
+    /// The queue whose jobs a topic stores. Kafka has no delivery delay, so no topic of a Kafka program counts. Nor
+    /// does a copy that a link or a restore still writes.
+    fn queue_of(&self, topic: &TopicRef) -> Option<String> {
+        let metadata = self.metadata();
+        let topic = match topic {
+            TopicRef::Name(name) => metadata.topic(name.as_str()),
+            TopicRef::Id(id) => metadata.topic_by_id(*id),
+        }?;
+
+        let configs = metadata.topic_configs(topic);
+        let is_for_jobs = configs.delivery_delay().is_some() && configs.link_source().is_none();
+        let group = metadata.share_group(topic.name.as_str())?;
+        (is_for_jobs && group.reads(topic.id)).then(|| group.name.clone())
     }
 
     /// `None` if the topic does not exist, or has no backup.

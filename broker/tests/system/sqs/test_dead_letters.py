@@ -175,7 +175,7 @@ def test_failing_messages_stay_in_their_queue_while_its_dead_letter_queue_is_del
     for remove in (
         lambda url: sqs.delete_queue(QueueUrl=url),
         lambda _: node.run("queue", "delete", "failed", "--yes"),
-        lambda _: node.run("topic", "delete", "failed", "--yes"),
+        lambda _: [node.run(part, "delete", "failed", "--yes") for part in ("group", "topic")],
     ):
         letters = create(sqs, "failed")
         mail = create(sqs, "mail", "failed")

@@ -115,7 +115,10 @@ def test_a_queue_adopts_nothing_and_inherits_nothing(node, sqs):
     assert _topics(node) == ["events"] and "QueueUrls" not in sqs.list_queues()
 
     letters = create(sqs, "failed")
-    for remove in (lambda url: sqs.delete_queue(QueueUrl=url), lambda _: node.run("topic", "delete", "mail", "--yes")):
+    for remove in (
+        lambda url: sqs.delete_queue(QueueUrl=url),
+        lambda _: [node.run(part, "delete", "mail", "--yes") for part in ("group", "topic")],
+    ):
         url = create(sqs, "mail", "failed", VisibilityTimeout="7")
         sqs.tag_queue(QueueUrl=url, Tags={"a": "b"})
         send(sqs, url, "old")
