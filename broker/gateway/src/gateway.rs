@@ -14,8 +14,8 @@ use broker_core::service::{Backend, TopicError, TopicInfo};
 use broker_kafka::{LocalPort, Port};
 use broker_queues::Queues;
 use broker_schemas::Registry;
-use manager_metadata::TopicName;
 use manager_metadata::usage::Usage;
+use manager_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE, TopicName};
 use parking_lot::Mutex;
 use raft_core::NodeId;
 use raft_net::Certificates;
@@ -190,11 +190,14 @@ impl Gateway {
     /// The topic with this name.
     pub async fn topic(&self, name: &str) -> Result<Arc<TopicInfo>, HttpError> {
         self.ready().await?;
-        let topic = self.backend.topic(name).filter(|topic| !topic.is_internal);
-        topic.ok_or_else(|| {
-            let message = format!("topic '{name}' does not exist: check the name, or create it");
-            HttpError::new(StatusCode::NOT_FOUND, message)
-        })
+        let why = match self.backend.topic(name) {
+            Some(topic) if !topic.is_internal => return Ok(topic),
+            _ if [CONSUMER_OFFSETS, TRANSACTION_STATE].contains(&name) => {
+                "is internal, so neither the HTTP API nor the console opens it"
+            }
+            _ => "does not exist: check the name, or create it",
+        };
+        Err(HttpError::new(StatusCode::NOT_FOUND, format!("topic '{name}' {why}")))
     }
 
     /// The topic with this name. Creates it if it does not exist and this broker creates topics on first use.
@@ -209,7 +212,8 @@ impl Gateway {
             }
 
             self.topic(name).await.map_err(|HttpError { status, message }| {
-                Failed::Refused(HttpError::new(status, format!("{message} with POST /topics")))
+                let message = message.replace("or create it", "or create it with POST /topics");
+                Failed::Refused(HttpError::new(status, message))
             })
         })
         .await

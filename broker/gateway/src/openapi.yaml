@@ -134,6 +134,7 @@ paths:
                     type: [array, 'null']
                     items: {$ref: '#/components/schemas/Config'}
                     description: Null without `describe-configs` on the topic
+                  is_queue: {type: boolean, description: Whether a share group of the same name reads the topic}
                   link:
                     type: object
                     description: Present only while the topic is linked to another cluster
@@ -211,7 +212,7 @@ paths:
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
     delete:
       operationId: deleteTopic
-      summary: Deletes a topic and its messages
+      summary: Deletes a topic and its messages. 409 for the topic of a queue
       x-access: '`delete` on the topic'
       responses:
         '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Topic'}}}}
@@ -698,6 +699,7 @@ paths:
                 required: [queues, complete]
                 properties:
                   complete: {type: boolean, description: False if a broker has not listed its queues}
+                  cause: {type: [string, 'null'], description: Why the list is incomplete}
                   queues:
                     type: array
                     items:
@@ -752,6 +754,50 @@ paths:
         '403': {$ref: '#/components/responses/Forbidden'}
         '409': {$ref: '#/components/responses/Conflict'}
         '413': {$ref: '#/components/responses/TooLarge'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /queues/{queue}:
+    parameters: [{$ref: '#/components/parameters/queue'}]
+    get:
+      operationId: describeQueue
+      summary: Returns the settings of a queue
+      x-access: '`describe-configs` on the topic and the group'
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {$ref: '#/components/schemas/QueueSettings'}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    delete:
+      operationId: deleteQueue
+      summary: >-
+        Deletes a queue with its jobs, its settings and its topic `NAME.dead`. 409 while the queue has Kafka workers, or
+        another group reads its topic
+      x-access: >-
+        `delete` on the topic and the group, and `alter-configs` on the group. If they exist, also `delete` on the topic
+        `NAME.dead` and the group `NAME.redrive.NAME`
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}, description: Only returns the `topics`}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [queue, topics, dry_run]
+                properties:
+                  queue: {type: string}
+                  topics: {type: array, items: {type: string}, description: The topics that are deleted}
+                  dry_run: {type: boolean}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
         '503': {$ref: '#/components/responses/Unavailable'}
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
   /queues/{queue}/jobs:
@@ -929,6 +975,8 @@ paths:
       x-access: '`read` on the topic, the dead-letter topic and the group'
       parameters:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
+        - {name: key, in: query, schema: {type: string}, description: 'Lists only the jobs with this key'}
+        - {name: key_base64, in: query, schema: {type: string}, description: The same for a key in base64}
         - name: max
           in: query
           schema: {type: integer, minimum: 1, maximum: 1000}
@@ -1113,6 +1161,10 @@ paths:
                 filter:
                   type: string
                   description: Only messages whose key, value or headers contain this text, in any letter case
+                key:
+                  type: string
+                  description: >-
+                    Only messages with exactly this key. An integer also matches a big-endian key of four or eight bytes
                 fields:
                   type: boolean
                   description: >-
@@ -1314,6 +1366,7 @@ paths:
                           type: boolean
                           description: Whether the group only records the position of a redrive, and so has no lag
                   complete: {type: boolean, description: False if some groups may be missing}
+                  cause: {type: [string, 'null'], description: Why the list is incomplete}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -1344,6 +1397,12 @@ paths:
                   awaiting_redrive_complete:
                     type: [boolean, 'null']
                     description: False if more dead letters may await a redrive
+                  dead_letter_sources:
+                    type: array
+                    items: {type: [string, 'null']}
+                    description: >-
+                      Only for a queue: the share groups that send their failed jobs to this queue. A name is null
+                      without `describe` on that group
                   awaiting_redrive_by_topic: {type: object, additionalProperties: {type: [integer, 'null']}}
                   redrive_position:
                     type: boolean
@@ -1499,6 +1558,11 @@ paths:
                         partition: {type: integer}
                         before: {type: [integer, 'null']}
                         after: {type: integer}
+                        skips:
+                          type: [integer, 'null']
+                          description: >-
+                            How many stored records the group skips. Negative if the group reads records again, and null
+                            if the leader does not respond
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}

@@ -26,7 +26,7 @@ use crate::auth::Principal;
 use crate::consuming::{PLAIN_BYTES, Reading};
 use crate::error::HttpError;
 use crate::failed::{Failed, unavailable};
-use crate::filter::Filter;
+use crate::filter::{ExactKey, Filter};
 use crate::gateway::{DISPLAY_TIMEOUT, Gateway};
 use crate::message::Message;
 use crate::offsets::{Positions, target};
@@ -54,6 +54,8 @@ struct SearchBody {
     follow: bool,
     #[serde(default)]
     filter: String,
+    /// The whole key of the wanted records.
+    key: Option<String>,
     /// Whether the filter may be conditions on the fields of JSON.
     #[serde(default)]
     fields: bool,
@@ -96,6 +98,7 @@ struct Undecoded {
 /// What a search looks for, and how it reads records.
 struct Scanner {
     filter: Filter,
+    key: Option<ExactKey>,
     decoder: Option<Decoder>,
     most: usize,
 }
@@ -122,7 +125,8 @@ pub(crate) async fn search(
     let reading = Reading { client: &client, topic: &topic, isolation: Isolation::ReadCommitted, most };
     found.understood = (!wanted.filter.is_empty()).then(|| filter.to_string());
     let deadline = Instant::now() + STEP;
-    let mut scanner = Scanner { filter, decoder: gateway.schemas.clone().map(Decoder::new), most };
+    let key = wanted.key.as_deref().map(ExactKey::new);
+    let mut scanner = Scanner { filter, key, decoder: gateway.schemas.clone().map(Decoder::new), most };
     loop {
         let unread = found
             .next
@@ -274,7 +278,9 @@ impl Found {
         if let Some(Err(why)) = decoded.value.as_ref().map(|value| &value.json) {
             self.undecoded.get_or_insert_with(|| Undecoded { count: 0, reason: why.to_string() }).count += 1;
         }
-        if scanner.filter.matches(&content, &decoded) {
+        let has_key =
+            scanner.key.as_ref().is_none_or(|key| key.matches(content.key.as_deref(), decoded.key_json()));
+        if has_key && scanner.filter.matches(&content, &decoded) {
             let shown = Shown::of(Message { partition, content }, &decoded);
             self.bytes += shown.size();
             self.messages.push(shown);

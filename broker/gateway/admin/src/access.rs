@@ -44,7 +44,7 @@ struct Acl {
     name: Option<String>,
     #[serde(default)]
     is_prefix: bool,
-    from: Option<IpAddr>,
+    from: Option<String>,
 }
 
 impl From<&AclBinding> for Acl {
@@ -66,7 +66,7 @@ impl From<&AclBinding> for Acl {
                 None
             },
             is_prefix: matches!(pattern, Pattern::Prefix(_)),
-            from: acl.from,
+            from: acl.from.map(|address| address.to_string()),
         }
     }
 }
@@ -101,7 +101,7 @@ impl Acl {
             },
             operation: operation
                 .ok_or_else(|| HttpError::invalid(format!("invalid operation: use {}", operations())))?,
-            from: self.from.map(|address| address.to_canonical()),
+            from: self.from.as_deref().map(client_address).transpose()?,
             effect: match self.effect.as_str() {
                 "allow" => Effect::Allow,
                 "deny" => Effect::Deny,
@@ -137,6 +137,16 @@ impl Acl {
         }
         self.binding()
     }
+}
+
+fn client_address(text: &str) -> Result<IpAddr, HttpError> {
+    let address: IpAddr = text.parse().map_err(|_| {
+        HttpError::invalid(format!(
+            "invalid address '{text:.50}': an ACL applies to a single IP address, such as 10.0.0.7, and not to a \
+             network or a host name"
+        ))
+    })?;
+    Ok(address.to_canonical())
 }
 
 fn single_user(name: &str) -> Result<UserName, HttpError> {

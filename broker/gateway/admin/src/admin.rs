@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_client::Client;
 use broker_client::retry::RetryPolicy;
 use broker_gateway::Gateway;
 use broker_queues::Queues;
@@ -18,9 +19,15 @@ impl Admin {
         self.queues.with_client(&self.display)
     }
 
-    /// The queues for a list of jobs, which reports a missing leader before a manager stops waiting for the response.
+    /// The client for a request that only reads. It reports a missing leader before a manager stops waiting for the
+    /// response.
+    pub(crate) fn reader(&self) -> Client {
+        self.client.with_retry(RetryPolicy::within(Duration::from_secs(2)))
+    }
+
+    /// The queues with the client of [`Admin::reader`].
     pub(crate) fn for_lists(&self) -> Queues {
-        self.queues.with_client(&self.client.with_retry(RetryPolicy::within(Duration::from_secs(2))))
+        self.queues.with_client(&self.reader())
     }
 }
 

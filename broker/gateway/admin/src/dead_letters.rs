@@ -54,6 +54,16 @@ impl Admin {
         settings.get(&DEAD_LETTER_TOPIC).filter(|name| !name.is_empty()).map(str::to_owned)
     }
 
+    /// The share groups that send their failed jobs to a topic. A name that the user may not see is `None`.
+    pub(crate) fn dead_letter_sources(&self, principal: &Principal, topic: &str) -> Vec<Option<String>> {
+        let may_see = |group: &String| self.may(principal, Operation::Describe, &Resource::Group(group));
+
+        // The configs of a deleted group can still name the topic.
+        let mut sources = self.backend.dead_letter_sources(topic);
+        sources.retain(|group| self.backend.share_group(group).is_some());
+        sources.into_iter().map(|group| Some(group).filter(may_see)).collect()
+    }
+
     /// Checks the right to read a group's dead letters.
     pub(crate) fn check_letter_reader(&self, principal: &Principal, group: &str) -> Result<(), HttpError> {
         let Some(letters) = self.dead_letter_topic(group) else { return Ok(()) };
@@ -119,9 +129,13 @@ pub(crate) async fn list(
         jobs: FailedJobs,
     }
 
-    let query = Query::parse(&uri, &["consumer", "max", "order", "cursor", "partition", "offset"])?;
+    let query = Query::parse(
+        &uri,
+        &["consumer", "key", "key_base64", "max", "order", "cursor", "partition", "offset"],
+    )?;
     let group = consumer(query.text("consumer"))?;
     let paging = paging(&query)?;
+    let key = query.key()?;
     let first = letter(&query)?;
     if first.is_some() && (paging.cursor.is_some() || paging.order != Order::Id) {
         return Err(HttpError::invalid(
@@ -136,7 +150,7 @@ pub(crate) async fn list(
     let dead_letter_topic = mailbox.dead_letter_topic();
     gateway.check(&principal, Operation::Read, Resource::Topic(dead_letter_topic))?;
 
-    let jobs = mailbox.page(first, &paging).await.map_err(queues::refusal)?;
+    let jobs = mailbox.page(key.as_deref(), first, &paging).await.map_err(queues::refusal)?;
     Ok(json(StatusCode::OK, &Listed { dead_letter_topic, jobs }))
 }
 

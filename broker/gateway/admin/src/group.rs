@@ -9,6 +9,7 @@ use axum::response::Response;
 use broker_client::groups::{GroupView, Move, PartitionLag, Reset, ResetError, share};
 use broker_client::offsets::by_number;
 use broker_client::{Error, TopicPartition};
+use broker_core::record::Isolation;
 use broker_core::service::TopicInfo;
 use broker_core::service::group::GroupType;
 use broker_core::service::share::REDRIVE_INFIX;
@@ -101,8 +102,9 @@ pub(crate) async fn describe(
     Query::parse(&uri, &[])?;
     gateway.check(&principal, Operation::Describe, Resource::Group(&name))?;
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
-    let group = gateway.group_view(&name).await?.ok_or_else(|| absent(&name))?;
-    let offsets = gateway.client.group_offsets(&name, group.group_type).await?;
+    let reader = gateway.reader();
+    let group = reader.describe_group(consumer(Some(&name))?).await?.ok_or_else(|| absent(&name))?;
+    let offsets = reader.group_offsets(&name, group.group_type).await?;
     let configs = gateway.shown_configs(&principal, &group).await?;
     let may_see = |topic: &str| gateway.may(&principal, Operation::Describe, &Resource::Topic(topic));
     let partitions = gateway.display.partition_lags(&group, &offsets, may_see).await.known;
@@ -137,6 +139,9 @@ pub(crate) async fn describe(
     });
     if let Some(jobs) = jobs {
         described["jobs"] = json!(jobs);
+    }
+    if gateway.is_queue(&principal, &name) {
+        described["dead_letter_sources"] = json!(gateway.dead_letter_sources(&principal, &name));
     }
     Ok(json(StatusCode::OK, &described))
 }
@@ -221,7 +226,12 @@ pub(crate) async fn reset(
     // Nothing is committed until all new offsets are known.
     let after = gateway.client.plan_reset(&offsets, reset).await.map_err(|error| match error {
         ResetError::Client(error) => error.into(),
-        _ => HttpError::new(
+        ResetError::NoSuchPartition => {
+            let topic = reset.topic.unwrap_or_default();
+            let why = format!("topic '{topic}' has no partition {}", reset.partition.unwrap_or_default());
+            HttpError::new(StatusCode::NOT_FOUND, why)
+        }
+        ResetError::NoOffsets => HttpError::new(
             StatusCode::NOT_FOUND,
             "the group has no offsets in the selected partitions: specify an existing 'topic', and use 'to'",
         ),
@@ -230,6 +240,8 @@ pub(crate) async fn reset(
         GroupType::Share => gateway.displayed().jobs_repeated_from(&name, &after).await.ok(),
         _ => None,
     };
+    let chosen: Vec<_> = after.keys().cloned().collect();
+    let bounds = gateway.display.bounds(&chosen, Isolation::ReadUncommitted).await.known;
 
     let changes = topics.iter().map(|topic| {
         let of_topic = after.range((topic.name.to_string(), 0)..=(topic.name.to_string(), i32::MAX));
@@ -250,7 +262,10 @@ pub(crate) async fn reset(
     }
     let before = offsets.positions();
     let partitions = after.iter().map(|(partition @ (topic, number), offset)| {
-        json!({"topic": topic, "partition": number, "before": before.get(partition), "after": offset})
+        let before = before.get(partition).copied().flatten();
+        // As in the lag, a group without an offset, or with a deleted one, is at the first record.
+        let skips = bounds.get(partition).map(|it| offset - before.unwrap_or(0).max(it.start).min(it.end));
+        json!({"topic": topic, "partition": number, "before": before, "after": offset, "skips": skips})
     });
     let partitions: Value = partitions.collect();
     Ok(json(

@@ -72,20 +72,22 @@ pub(crate) async fn list(
         groups: Vec<Group>,
         /// Whether every coordinator has listed all its groups.
         complete: bool,
+        cause: Option<String>,
     }
     let query = Query::parse(&uri, &["contains"])?;
     let part = query.text("contains").unwrap_or_default().to_lowercase();
 
-    let Listing { groups, awaiting, is_complete } = gateway.listing(&principal, Some(&part)).await?;
+    let Listing { groups, awaiting, gap } = gateway.listing(&principal, Some(&part)).await?;
     let groups = groups.into_iter().filter_map(|group| Group::of(group, &awaiting)).collect();
-    Ok(json(StatusCode::OK, &Groups { groups, complete: is_complete }))
+    Ok(json(StatusCode::OK, &Groups { groups, complete: gap.is_none(), cause: gap }))
 }
 
 /// The groups that a client may see, without the topics that it may not see.
 pub(crate) struct Listing {
     pub(crate) groups: Vec<(GroupSummary, GroupLag)>,
     pub(crate) awaiting: AwaitingCounts,
-    pub(crate) is_complete: bool,
+    /// Why groups may be missing.
+    pub(crate) gap: Option<String>,
 }
 
 impl Admin {
@@ -110,17 +112,20 @@ impl Admin {
 
         let deadline = Instant::now() + LIST_TIMEOUT;
         let GroupList { mut groups, gaps, .. } = match part {
-            Some(_) => self.client.list_groups(is_shown, MAX_GROUPS, deadline).await?,
-            None => self.client.list_share_groups(is_shown, MAX_GROUPS, deadline).await?,
+            Some(_) => self.reader().list_groups(is_shown, MAX_GROUPS, deadline).await?,
+            None => self.reader().list_share_groups(is_shown, MAX_GROUPS, deadline).await?,
         };
         for offsets in groups.iter_mut().filter_map(|group| group.offsets.as_mut()) {
             offsets.retain_topics(|topic| may_see(Resource::Topic(topic)));
         }
 
-        let is_complete = gaps.is_empty() && groups.iter().all(|group| group.members.is_some());
+        let is_late = groups.iter().any(|group| group.members.is_none());
+        let late = is_late.then(|| "a coordinator has not described its groups in time".to_owned());
+        let gap = gaps.first().map(ToString::to_string).or(late);
+
         let lags = self.display.lags(&groups).await;
         let groups: Vec<_> = groups.into_iter().zip(lags).collect();
-        Ok(Listing { awaiting: self.awaiting_in(&groups).await, groups, is_complete })
+        Ok(Listing { awaiting: self.awaiting_in(&groups).await, groups, gap })
     }
 
     /// Those groups of this coordinator that are wanted, with their lag. `None` if it still loads some.

@@ -75,8 +75,7 @@ pub(crate) async fn show(
     let id = job_id(&id).map_err(|error| {
         HttpError::invalid(format!("{}. For a deduplication id, use /queues/QUEUE/jobs?id=ID", error.message))
     })?;
-    let jobs = gateway.queue_jobs(&principal, &name).await?;
-    gateway.check_letter_reader(&principal, &name)?;
+    let jobs = gateway.shown_jobs(&principal, &name).await?;
 
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
     let job = jobs.show(id, Some(Instant::now() + SEARCH_WITHIN)).await.map_err(refusal)?;
@@ -93,8 +92,7 @@ pub(crate) async fn show_identified(
     let id = deduplication_id(&Query::parse(&uri, &["id"])?)?;
     let id =
         id.ok_or_else(|| HttpError::invalid("specify the job's deduplication id, as in id=invoice-17"))?;
-    let jobs = gateway.queue_jobs(&principal, &name).await?;
-    gateway.check_letter_reader(&principal, &name)?;
+    let jobs = gateway.shown_jobs(&principal, &name).await?;
 
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
     let found = jobs.find(&id).await.map_err(refusal)?;
@@ -220,6 +218,17 @@ impl Admin {
         self.check_reader(principal, name, group)?;
         self.topic(name).await?;
         Ok(self.queues.jobs(group, name).await?)
+    }
+
+    /// The jobs of a queue for a look-up, which can also return a failed job.
+    async fn shown_jobs(&self, principal: &Principal, name: &str) -> Result<Jobs, HttpError> {
+        self.check_reader(principal, name, consumer(Some(name))?)?;
+        self.topic(name).await?;
+
+        let queues = self.for_lists();
+        queues.group(name).await.map_err(refusal)?;
+        self.check_letter_reader(principal, name)?;
+        Ok(queues.jobs(name, name).await?)
     }
 
     /// The jobs of a queue, for a user with the rights of a worker.

@@ -5,7 +5,7 @@
 //! - `access_keys`: creates, lists and deletes the keys of SQS clients.
 //! - `consumers`, `shared`: register a consumer. `dead_letters`: counts, lists and discards its failed jobs.
 //!   `redrive`: sends them again.
-//! - `queues`: creates, lists and pauses queues. `jobs`: shows and changes their jobs.
+//! - `queues`: creates, lists, pauses and deletes queues. `jobs`: shows and changes their jobs.
 //! - `monitor`, `metrics`, `uncommitted`: the series and the notice that name a topic or a group.
 #![forbid(unsafe_code)]
 
@@ -51,6 +51,7 @@ pub fn routes(gateway: Arc<Gateway>) -> Router {
         .route("/topics/{topic}/jobs", get(jobs::list))
         .route("/topics/{topic}/cancel", post(jobs::cancel))
         .route("/queues", get(queues::list).post(queues::create))
+        .route("/queues/{queue}", get(queues::describe).delete(queues::delete))
         .route("/queues/{queue}/jobs", get(jobs::show_identified))
         .route("/queues/{queue}/jobs/{job}", get(jobs::show))
         .route("/queues/{queue}/retry", post(jobs::retry))

@@ -1,14 +1,14 @@
-//! Creates, lists, pauses and resumes queues.
+//! Creates, lists, describes, pauses, resumes and deletes queues.
 
 use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use broker_core::service::group::GroupType;
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::offsets::consumer;
 use broker_gateway::query::Query;
+use broker_queues::redrive::position_group;
 use broker_queues::{JobCounts, NewQueue, QueueError, dead_letter_topic};
 use manager_metadata::access::{Operation, Resource};
 use manager_metadata::configs::group_table::{
@@ -51,16 +51,7 @@ pub(crate) async fn create(
 
     let created =
         gateway.queues.with_client(&gateway.client.with_timeout(CHANGE_WITHIN)).create(&wanted).await;
-    let (queue, is_new) = created.map_err(|error| match refusal(error) {
-        error if error.status == StatusCode::SERVICE_UNAVAILABLE => {
-            let why = format!(
-                "the queue may have been only partly created, so send the request again: {}",
-                error.message
-            );
-            HttpError::new(StatusCode::GATEWAY_TIMEOUT, why)
-        }
-        error => error,
-    })?;
+    let (queue, is_new) = created.map_err(|error| unfinished("created", error))?;
     Ok(json(if is_new { StatusCode::CREATED } else { StatusCode::OK }, &queue.settings))
 }
 
@@ -70,21 +61,57 @@ pub(crate) async fn list(
     uri: Uri,
 ) -> Result<Response, HttpError> {
     Query::parse(&uri, &[])?;
-    let Listing { groups, awaiting, is_complete } = gateway.listing(&principal, None).await?;
+    let Listing { groups, awaiting, gap } = gateway.listing(&principal, None).await?;
 
     let mut queues = Vec::new();
     for (group, lag) in groups {
-        let Some(progress) = lag.shared.get(&group.name).filter(|_| group.group_type == GroupType::Share)
-        else {
+        if !gateway.is_queue(&principal, &group.name) {
             continue;
-        };
+        }
+
+        let progress = lag.shared.get(&group.name).copied().flatten();
         let letters = awaiting.of(&group.name, &group.name).exact();
         let jobs = progress.map(|progress| JobCounts::of(&progress, letters));
         queues.push(Listed { name: group.name, workers: group.members, jobs });
     }
 
     queues.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(json(StatusCode::OK, &json!({"queues": queues, "complete": is_complete})))
+    Ok(json(StatusCode::OK, &json!({"queues": queues, "complete": gap.is_none(), "cause": gap})))
+}
+
+pub(crate) async fn describe(
+    State(gateway): State<Admin>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    Query::parse(&uri, &[])?;
+    gateway.check(&principal, Operation::DescribeConfigs, Resource::Topic(&name))?;
+    gateway.check(&principal, Operation::DescribeConfigs, Resource::Group(&name))?;
+    gateway.ready().await?;
+
+    let queue = gateway.for_lists().describe(&name).await.map_err(refusal)?;
+    Ok(json(StatusCode::OK, &queue.settings))
+}
+
+pub(crate) async fn delete(
+    State(gateway): State<Admin>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    let is_dry_run = Query::parse(&uri, &["dry_run"])?.flag("dry_run")?;
+    gateway.check_queue_deleter(&principal, &name)?;
+    gateway.ready().await?;
+
+    let queues = gateway.queues.with_client(&gateway.client.with_timeout(CHANGE_WITHIN));
+    let topics = queues.plan_deletion(&name).await.map_err(refusal)?;
+    gateway.check_deleted_parts(&principal, &name, &topics).await?;
+
+    if !is_dry_run {
+        queues.delete(&name, &topics).await.map_err(|error| unfinished("deleted", error))?;
+    }
+    Ok(json(StatusCode::OK, &json!({"queue": name, "topics": topics, "dry_run": is_dry_run})))
 }
 
 pub(crate) async fn pause(
@@ -128,6 +155,56 @@ impl Admin {
         self.check_dead_letter_configs(principal, name, configs)
     }
 
+    /// Checks the rights that every deletion of a queue needs.
+    pub fn check_queue_deleter(&self, principal: &Principal, name: &str) -> Result<(), HttpError> {
+        self.check_part(principal, Operation::Delete, Resource::Topic(name))?;
+        self.check_part(principal, Operation::Delete, Resource::Group(name))?;
+        self.check_part(principal, Operation::AlterConfigs, Resource::Group(name))
+    }
+
+    /// Checks the rights to delete these topics of a queue, and the position of its redrives.
+    pub async fn check_deleted_parts(
+        &self,
+        principal: &Principal,
+        name: &str,
+        topics: &[String],
+    ) -> Result<(), HttpError> {
+        for topic in topics {
+            self.check_part(principal, Operation::Delete, Resource::Topic(topic))?;
+        }
+
+        let redrives = position_group(name, name);
+        if self.client.describe_group(&redrives).await?.is_some() {
+            self.check_part(principal, Operation::Delete, Resource::Group(&redrives))?;
+        }
+        Ok(())
+    }
+
+    /// A queue has several topics and groups, so the refusal names the part.
+    fn check_part(
+        &self,
+        principal: &Principal,
+        operation: Operation,
+        part: Resource<&str>,
+    ) -> Result<(), HttpError> {
+        let (Resource::Topic(name) | Resource::Group(name)) = part else {
+            return self.check(principal, operation, part);
+        };
+
+        let checked = self.check(principal, operation, part);
+        checked.map_err(|error| HttpError::new(error.status, format!("{} '{name:.300}'", error.message)))
+    }
+
+    /// Whether a share group reads the topic of its own name, and the user may see both.
+    pub(crate) fn is_queue(&self, principal: &Principal, name: &str) -> bool {
+        let may_see = |resource| self.may(principal, Operation::Describe, &resource);
+        let parts = self.backend.share_group(name).zip(self.backend.topic_id(name));
+
+        parts.is_some_and(|(group, (topic, _))| group.reads(topic))
+            && may_see(Resource::Topic(name))
+            && may_see(Resource::Group(name))
+    }
+
     fn check_topic_creator(&self, principal: &Principal, topic: &str) -> Result<(), HttpError> {
         if self.may(principal, Operation::Create, &Resource::Cluster) {
             return Ok(());
@@ -151,6 +228,18 @@ impl Admin {
         self.queues.confirm_pause(name, is_paused).await.map_err(refusal)?;
         Ok(json(StatusCode::OK, &json!({"queue": name, "paused": is_paused})))
     }
+}
+
+/// The error of a creation or a deletion, some of whose steps may be done.
+fn unfinished(verb: &str, error: QueueError) -> HttpError {
+    let error = refusal(error);
+    if error.status != StatusCode::SERVICE_UNAVAILABLE {
+        return error;
+    }
+
+    let why =
+        format!("the queue may have been only partly {verb}, so send the request again: {}", error.message);
+    HttpError::new(StatusCode::GATEWAY_TIMEOUT, why)
 }
 
 /// The status and the message for a failed operation on a queue.

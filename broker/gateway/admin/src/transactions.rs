@@ -14,6 +14,7 @@ use broker_gateway::failed::RETRY_TIMEOUT;
 use broker_gateway::query::Query;
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
+use manager_metadata::TRANSACTION_STATE;
 use manager_metadata::access::{Operation, Resource};
 use serde_json::{Value, json};
 
@@ -33,7 +34,10 @@ pub(crate) async fn list(
     let found =
         join_all(brokers.iter().map(|broker| gateway.display.open_transactions(*broker, MAX_TRANSACTIONS)))
             .await;
-    let complete = found.iter().all(|found| matches!(found, Ok((_, true))));
+    // No broker lists the transactions of a partition without a leader.
+    let coordinators = gateway.backend.topic(TRANSACTION_STATE);
+    let are_led = coordinators.is_none_or(|topic| topic.partitions.iter().all(|it| it.leader.is_some()));
+    let complete = are_led && found.iter().all(|found| matches!(found, Ok((_, true))));
     let mut all: Vec<_> = found.into_iter().flatten().flat_map(|(transactions, _)| transactions).collect();
     all.retain(|it| {
         gateway.may(&principal, Operation::Describe, &Resource::TransactionalId(&it.transactional_id))

@@ -2,6 +2,7 @@
 
 mod condition;
 mod expression;
+mod key;
 mod syntax;
 
 use std::fmt;
@@ -11,6 +12,7 @@ use broker_schemas::DecodedRecord;
 use serde_json::Value;
 
 use self::expression::Expression;
+pub(crate) use self::key::ExactKey;
 use self::syntax::{SyntaxError, looks_like_conditions, unquoted};
 use crate::error::HttpError;
 

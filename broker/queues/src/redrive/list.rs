@@ -103,14 +103,20 @@ impl FailedJob {
 }
 
 impl Mailbox {
-    /// Lists the failed jobs. With `first`, the page begins at that letter instead of at the cursor.
+    /// Lists the failed jobs, or only those with a key. With `first`, the page begins at that letter instead of at the
+    /// cursor.
     ///
     /// # Errors
     /// If the cursor is invalid, or a topic cannot be read.
-    pub async fn page(&self, first: Option<LetterId>, paging: &Paging<'_>) -> Result<FailedJobs, QueueError> {
-        let list = format!("{} {}", self.letters.id(), self.position_group);
+    pub async fn page(
+        &self,
+        key: Option<&[u8]>,
+        first: Option<LetterId>,
+        paging: &Paging<'_>,
+    ) -> Result<FailedJobs, QueueError> {
+        let list = format!("{} {} {key:?}", self.letters.id(), self.position_group);
         let from = first.map_or_else(|| paging.start(&list), |first| Ok(cursor_at(first)))?;
-        let (dead_letters, next) = self.merged(None, &from, paging).await?;
+        let (dead_letters, next) = self.merged(key, &from, paging).await?;
 
         let place =
             next.as_ref().filter(|_| paging.order == Order::Id).and_then(|it| it.offsets.first_key_value());

@@ -1,11 +1,8 @@
 //! DeleteQueue and PurgeQueue, with the steps of `flotilla queue delete` and `flotilla queue purge --running`.
 
 use broker_core::service::share::Purge;
-use broker_gateway::error::HttpError;
 use broker_gateway_admin::{CHANGE_WITHIN, queue_refusal};
 use broker_queues::QueueError;
-use broker_queues::redrive::position_group;
-use manager_metadata::access::{Operation, Resource};
 
 use super::QueueRequest;
 use crate::call::Call;
@@ -13,9 +10,7 @@ use crate::error::SqsError;
 
 pub(crate) async fn delete_queue(call: &Call, request: QueueRequest) -> Result<(), SqsError> {
     let name = call.queue_name(request.queue_url.as_deref())?;
-    call.check(Operation::Delete, Resource::Topic(name))?;
-    call.check(Operation::Delete, Resource::Group(name))?;
-    call.check(Operation::AlterConfigs, Resource::Group(name))?;
+    call.admin().check_queue_deleter(&call.principal, name)?;
 
     // The topic of a queue whose creation or deletion was interrupted can be deleted too.
     call.catch_up().await?;
@@ -26,13 +21,7 @@ pub(crate) async fn delete_queue(call: &Call, request: QueueRequest) -> Result<(
     let client = call.gateway.client.with_timeout(CHANGE_WITHIN);
     let queues = call.gateway.queues.with_client(&client);
     let topics = queues.plan_deletion(name).await.map_err(refusal)?;
-    for topic in &topics {
-        call.check(Operation::Delete, Resource::Topic(topic))?;
-    }
-    let redrives = position_group(name, name);
-    if client.describe_group(&redrives).await.map_err(HttpError::from)?.is_some() {
-        call.check(Operation::Delete, Resource::Group(&redrives))?;
-    }
+    call.admin().check_deleted_parts(&call.principal, name, &topics).await?;
 
     queues.delete(name, &topics).await.map_err(refusal)?;
     // The client's requests may have gone to other brokers.
