@@ -75,7 +75,8 @@ EVERY_OPERATION = """
     flotilla queue create created-$n --rate 10/s --max-running 5
     flotilla queue delete created-$n --yes
     broker POST /queues {"name": "queued-$n"}
-    - flotilla queue delete queued-$n --yes
+    broker GET /queues/queued-$n
+    broker DELETE /queues/queued-$n
     flotilla queue list
     flotilla queue describe mail
     flotilla queue describe orders
@@ -236,6 +237,7 @@ EVERY_OPERATION = """
     manager GET /v1/clients
     manager GET /v1/events
     manager GET /v1/groups
+    manager GET /v1/me
     manager GET /v1/rebalance
     manager GET /v1/topics?limit=5
     manager GET /v1/partitions?limit=5

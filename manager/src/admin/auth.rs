@@ -5,6 +5,8 @@
 //! | while clients need not log in | sees, changes | | sees |
 //! | once they must | sees, changes | sees with `describe` on the cluster, changes with `alter` | |
 //!
+//! The console and its requests for data need only a login, because a broker applies the user's ACLs.
+//!
 //! While clients need not log in, a deny ACL on the cluster still applies. If the node's settings require a login, only
 //! users see.
 //!
@@ -38,6 +40,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::token::{AdminToken, NAMES_FILE, TOKEN_FILE};
+use crate::console;
 
 const BASIC: &str = "Basic realm=\"Flotilla\", charset=\"UTF-8\"";
 /// `logout:logout`. See [`log_out`].
@@ -48,12 +51,20 @@ const OAUTH_TOKEN: LoginError = LoginError::Invalid("managers accept no OAuth to
 /// What a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Need {
+    /// To use the console, and the data that the user's ACLs allow.
+    Login,
     /// To see the cluster.
     See,
     /// To change it.
     Change,
     /// To change who may do what.
     AclBinding,
+}
+
+impl Need {
+    fn changes_cluster(self) -> bool {
+        matches!(self, Self::Change | Self::AclBinding)
+    }
 }
 
 /// Who has sent a request. Each request that passes has this and its [`Reader`] as extensions.
@@ -149,9 +160,9 @@ impl AdminAuth {
         Self { is_for_configs: true, ..self.clone() }
     }
 
-    /// The same gate, for requests that a broker authorizes.
-    pub(super) fn for_relay(&self) -> Self {
-        Self { need: Some(Need::See), ..self.clone() }
+    /// The same gate, for the console and for requests that a broker authorizes.
+    pub(super) fn for_users(&self) -> Self {
+        Self { need: Some(Need::Login), ..self.clone() }
     }
 
     async fn authorize(
@@ -165,10 +176,10 @@ impl AdminAuth {
         let is_current = *self.is_current.borrow();
         let access = self.view.current().access().clone();
         let is_open = is_current && !access.is_on();
-        if self.token.is_in(headers) || need == Need::See && peer.owner == Some(Identity::Node) {
+        if self.token.is_in(headers) || !need.changes_cluster() && peer.owner == Some(Identity::Node) {
             return Ok(Principal::Admin);
         }
-        if need == Need::See && is_open {
+        if !need.changes_cluster() && is_open {
             return self.authorize_while_open(headers, from, peer, &access).await;
         }
         if !access.is_on() {
@@ -192,6 +203,7 @@ impl AdminAuth {
 
         let operation = if need == Need::See { Operation::Describe } else { Operation::Alter };
         let is_allowed = match need {
+            Need::Login => true,
             Need::AclBinding => access.is_superuser(user.as_str()),
             _ => access.allows_explicitly(&user, from.ip(), operation, &Resource::Cluster),
         };
@@ -256,7 +268,8 @@ impl AdminAuth {
     /// Says what is wrong with the credentials in `sent`, and how to get in.
     fn refusal(&self, need: Need, sent: &HeaderMap, from: SocketAddr, peer: &Peer) -> Response {
         let mut refused = HeaderMap::from_iter([(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))]);
-        if peer.is_encrypted {
+        // A browser would answer this challenge with a prompt for each request of the console's scripts.
+        if peer.is_encrypted && !console::is_script(sent) {
             refused.append(WWW_AUTHENTICATE, HeaderValue::from_static(BASIC));
         }
         let mut file = format!(
@@ -271,7 +284,8 @@ impl AdminAuth {
         }
 
         let access = self.view.current().access().clone();
-        let accepts_users = peer.is_encrypted && (access.is_on() || need == Need::See && self.requires_login);
+        let accepts_users =
+            peer.is_encrypted && (access.is_on() || !need.changes_cluster() && self.requires_login);
         if accepts_users
             && let Some(Identity::Client(subject)) = &peer.owner
             && let Err(why) = user_of(subject, &access)
@@ -330,6 +344,21 @@ pub(crate) async fn log_out(headers: HeaderMap) -> Response {
     (StatusCode::UNAUTHORIZED, [(WWW_AUTHENTICATE, BASIC)], "log in as logout:logout\n").into_response()
 }
 
+/// Serves `GET /v1/me`. With the answer, the console avoids requests that would each be a denial in the audit log.
+pub(super) async fn me(
+    State(auth): State<AdminAuth>,
+    Extension(principal): Extension<Principal>,
+    Extension(from): Extension<SocketAddr>,
+) -> Response {
+    let user = if let Principal::User(user) = &principal { Some(user) } else { None };
+    let access = auth.view.current().access().clone();
+    let may_describe =
+        |user| access.allows_explicitly(user, from.ip(), Operation::Describe, &Resource::Cluster);
+    let sees_cluster = !access.is_on() || user.is_none_or(may_describe);
+
+    super::json(&serde_json::json!({"user": user.map(UserName::as_str), "sees_cluster": sees_cluster}))
+}
+
 /// Lets a request pass, or refuses it.
 pub(crate) async fn check(
     State(auth): State<AdminAuth>,
@@ -340,12 +369,18 @@ pub(crate) async fn check(
 ) -> Response {
     let is_reading = matches!(*request.method(), Method::GET | Method::HEAD);
     let need = auth.need.unwrap_or(if is_reading { Need::See } else { Need::Change });
+    let is_current = *auth.is_current.borrow();
     match auth.authorize(need, request.headers(), from, peer.clone()).await {
         Ok(principal) => {
             request.extensions_mut().insert(principal.reader(from, auth.view.current().access().clone()));
             request.extensions_mut().insert(principal);
             flotilla_ops::http::allow_slow_transfer(&request);
             next.run(request).await
+        }
+        // The console takes status 401 for the end of its login.
+        Err(Denied::Unauthenticated) if !is_current && console::is_script(request.headers()) => {
+            let why = "this manager cannot check logins until it has reached the other managers\n";
+            (StatusCode::SERVICE_UNAVAILABLE, why).into_response()
         }
         Err(Denied::Unauthenticated) => auth.refusal(need, request.headers(), from, &peer),
         Err(Denied::ByAcl(user, operation)) => {
@@ -356,7 +391,7 @@ pub(crate) async fn check(
         }
         Err(Denied::Forbidden(user)) => {
             let needed = match need {
-                Need::See => "an ACL that allows describe on the cluster",
+                Need::Login | Need::See => "an ACL that allows describe on the cluster",
                 Need::Change => "an ACL that allows alter on the cluster",
                 Need::AclBinding => "a superuser",
             };
@@ -463,6 +498,9 @@ mod tests {
             (&closed, rules, &login("root"), encrypted(None), true),
             (&closed, rules, &token, Peer::default(), true),
             (&closed, sees, &login("ann"), encrypted(None), false),
+            (&closed, Need::Login, &login("ann"), encrypted(None), true),
+            (&closed, Need::Login, &login("eve"), encrypted(None), false),
+            (&closed, Need::Login, &empty, encrypted(None), false),
         ] {
             let seen = auth.authorize(need, headers, HERE, peer.clone()).await.is_ok();
             assert_eq!(seen, is_allowed, "{need:?} with {headers:?} and {peer:?}");

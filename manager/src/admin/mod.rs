@@ -75,7 +75,8 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .route("/v1/data/{*path}", relayed)
         .with_state(brokers)
         .layer(DefaultBodyLimit::max(relay::MAX_REQUEST_BYTES))
-        .layer(from_fn_with_state(auth.for_relay(), auth::check));
+        .route("/v1/me", get(auth::me).with_state(auth.clone()))
+        .layer(from_fn_with_state(auth.for_users(), auth::check));
     let partition = Router::new()
         .route("/v1/topics/{topic}/partitions/{partition}", get(partition::show))
         .route_layer(from_fn_with_state(currency, current::check))

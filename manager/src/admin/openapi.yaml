@@ -14,6 +14,7 @@ info:
 
     | caller | while access control is off | while it is on |
     |---|---|---|
+    | user | as a reader | the token, a node's certificate, or any user who has logged in |
     | reader | anyone whom no ACL denies `describe` on the cluster. If the node's settings require a login, any such user | the token, a node's certificate, or `describe` on the cluster |
     | operator | the token | the token, or `alter` on the cluster |
     | superuser | the token | the token, or a superuser |
@@ -24,7 +25,7 @@ paths:
     get:
       operationId: getIndex
       summary: Serves the console to a browser, and a list of endpoints to other clients
-      x-access: reader
+      x-access: user
       responses:
         '200': {description: OK, content: {text/html: {}, text/plain: {}}}
         '401': {$ref: '#/components/responses/Unauthenticated'}
@@ -777,7 +778,7 @@ paths:
       summary: >-
         Relays the request, with its query and body, to `/{path}` of a broker. 404 without `--broker-http`, and 502 if
         no broker responds
-      x-access: reader, with the ACLs that the broker demands. Anonymous only with `--console-data`
+      x-access: user, with the ACLs that the broker demands. Anonymous only with `--console-data`
       responses:
         2XX: {$ref: '#/components/responses/Relayed'}
         4XX: {$ref: '#/components/responses/Relayed'}
@@ -787,7 +788,7 @@ paths:
       summary: >-
         Relays the request, with its query and body, to `/{path}` of a broker. 404 without `--broker-http`, and 502 if
         no broker responds
-      x-access: reader, with the ACLs that the broker demands. Anonymous only with `--console-data`
+      x-access: user, with the ACLs that the broker demands. Anonymous only with `--console-data`
       requestBody: {content: {'*/*': {}}}
       responses:
         2XX: {$ref: '#/components/responses/Relayed'}
@@ -798,7 +799,7 @@ paths:
       summary: >-
         Relays the request, with its query and body, to `/{path}` of a broker. 404 without `--broker-http`, and 502 if
         no broker responds
-      x-access: reader, with the ACLs that the broker demands. Anonymous only with `--console-data`
+      x-access: user, with the ACLs that the broker demands. Anonymous only with `--console-data`
       requestBody: {content: {'*/*': {}}}
       responses:
         2XX: {$ref: '#/components/responses/Relayed'}
@@ -809,7 +810,7 @@ paths:
       summary: >-
         Relays the request, with its query and body, to `/{path}` of a broker. 404 without `--broker-http`, and 502 if
         no broker responds
-      x-access: reader, with the ACLs that the broker demands. Anonymous only with `--console-data`
+      x-access: user, with the ACLs that the broker demands. Anonymous only with `--console-data`
       requestBody: {content: {'*/*': {}}}
       responses:
         2XX: {$ref: '#/components/responses/Relayed'}
@@ -820,7 +821,7 @@ paths:
       summary: >-
         Relays the request, with its query and body, to `/{path}` of a broker. 404 without `--broker-http`, and 502 if
         no broker responds
-      x-access: reader, with the ACLs that the broker demands. Anonymous only with `--console-data`
+      x-access: user, with the ACLs that the broker demands. Anonymous only with `--console-data`
       responses:
         2XX: {$ref: '#/components/responses/Relayed'}
         4XX: {$ref: '#/components/responses/Relayed'}
@@ -904,6 +905,24 @@ paths:
       responses:
         '200': {$ref: '#/components/responses/Text'}
         '403': {$ref: '#/components/responses/Text'}
+  /v1/me:
+    get:
+      operationId: getMe
+      summary: Returns the user who has logged in
+      x-access: user
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [user, sees_cluster]
+                properties:
+                  user: {type: [string, 'null'], description: 'Null without a login, and for the token'}
+                  sees_cluster: {type: boolean, description: Whether the caller is a reader}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
   /v1/logout:
     get:
       operationId: logOut

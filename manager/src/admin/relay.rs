@@ -104,6 +104,7 @@ impl Brokers {
         let only_reads = method.is_safe() || method == Method::POST && path.ends_with("/search");
         let client = if only_reads { &self.reader } else { &self.client };
         let deadline = Instant::now() + ALL_WITHIN;
+        let mut is_slow = false;
         let (count, first) = (self.addresses.len(), self.first.load(Ordering::Relaxed));
         for place in
             (first..first + count).map(|place| place % count).take_while(|_| Instant::now() < deadline)
@@ -127,7 +128,7 @@ impl Brokers {
                 }
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(SendError::Io(why))) if why.kind() == ErrorKind::ConnectionRefused => {}
-                _ if only_reads => {}
+                sent if only_reads => is_slow |= sent.is_err(),
                 _ => {
                     return Err((
                         StatusCode::GATEWAY_TIMEOUT,
@@ -136,10 +137,14 @@ impl Brokers {
                 }
             }
         }
-        Err((
-            StatusCode::BAD_GATEWAY,
-            "no broker in --broker-http responded in time: check that a broker is running and is not overloaded\n",
-        ))
+
+        let why = if is_slow {
+            "no broker responded in time. A partition may have no leader, or the brokers may be overloaded: see \
+             flotilla cluster status\n"
+        } else {
+            "no broker in --broker-http is reachable: check that a broker is running\n"
+        };
+        Err((StatusCode::BAD_GATEWAY, why))
     }
 }
 

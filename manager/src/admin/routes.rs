@@ -20,17 +20,17 @@ const MAX_BODY_BYTES: usize = 64 * 1024;
 
 /// Everything that the server answers.
 pub(crate) fn all(view: ViewSource, admin: Router, auth: Option<AdminAuth>) -> Router {
-    let mut shown = Router::new()
-        .route("/cluster", get(cluster))
-        .with_state(view.clone())
-        .layer(from_fn(refuse_foreign))
-        .route("/", get(console::home));
+    let mut shown =
+        Router::new().route("/cluster", get(cluster)).with_state(view.clone()).layer(from_fn(refuse_foreign));
+    let mut home = Router::new().route("/", get(console::home));
     if let Some(auth) = auth {
+        home = home.layer(from_fn_with_state(auth.for_users(), auth::check));
         shown = shown.layer(from_fn_with_state(auth, auth::check));
     }
     let health = Router::new().route("/healthz", get(healthz)).route("/readyz", get(readyz)).with_state(view);
     Router::new()
         .merge(shown)
+        .merge(home.route_layer(from_fn(console::offer_login)))
         .merge(guard::readable(health))
         .merge(admin)
         .merge(console::routes())

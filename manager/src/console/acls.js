@@ -3,10 +3,11 @@
 import { data, poll } from "./api.js";
 import { openDialog, warning } from "./dialog.js";
 import { contains, printable } from "./format.js";
+import { freshness } from "./freshness.js";
 import { count, make } from "./page.js";
 import { Table } from "./table.js";
 import { openClusterWarning } from "./users.js";
-import { badge, button, card, field, finder, heading, input, notice, row, select } from "./widgets.js";
+import { badge, button, card, field, finder, heading, input, row, select } from "./widgets.js";
 
 /**
  * @typedef {object} Acl
@@ -62,7 +63,7 @@ export function aclsPage(signal) {
     },
   ]);
   const box = finder("Find ACLs", draw);
-  const [problem, isOpen] = [notice(), openClusterWarning()];
+  const [problem, isOpen] = [freshness(), openClusterWarning()];
 
   function draw() {
     if (!acls) return;
@@ -114,6 +115,8 @@ function add(reload) {
     ],
     action: "Add",
     async submit() {
+      if (!user.value.trim()) throw new Error("a user's name must contain more than spaces");
+
       const pattern = name.disabled ? "*" : name.value.trim();
       const acl = {
         user: user.value.trim(),

@@ -28,8 +28,12 @@ export function recordHref(topic, partition, offset) {
   return `${href("topics", topic, "records")}?${query}`;
 }
 
-/** Puts the state of a page into its address, without an entry in the history. @param {Record<string, string>} state */
+/**
+ * Puts these parameters into the page's address, without an entry in the history. An empty value removes a parameter.
+ * @param {Record<string, string>} state
+ */
 export function remember(state) {
-  const query = String(new URLSearchParams(Object.entries(state).filter(([, value]) => value)));
+  const all = { ...Object.fromEntries(address().query), ...state };
+  const query = String(new URLSearchParams(Object.entries(all).filter(([, value]) => value)));
   history.replaceState(null, "", `${location.hash.split("?")[0]}${query && "?"}${query}`);
 }

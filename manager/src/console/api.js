@@ -1,11 +1,14 @@
 // Requests for data. The manager relays them to a broker, which applies the ACLs of the user who has logged in.
 
 import { visible } from "./page.js";
+import { send } from "./session.js";
 
 /** The manager itself gives up after 9 s. */
 const WITHIN_MS = 15_000;
 /** After a request, a page rests at least this many times as long as the request took. */
 const REST_FACTOR = 4;
+/** Each denial is a line in the audit log, so a page waits this long before it asks again. */
+export const AFTER_DENIAL_MS = 10_000;
 
 /** A request has failed. The status is 0 if there was no response. */
 export class Failure extends Error {
@@ -18,6 +21,9 @@ export class Failure extends Error {
 
 /** Whether asking again soon may help. @param {unknown} error */
 export const isTransient = (error) => error instanceof Failure && (error.status === 0 || error.status >= 500);
+
+/** @param {unknown} error @param {number[]} statuses */
+export const hasStatus = (error, ...statuses) => error instanceof Failure && statuses.includes(error.status);
 
 /**
  * A tag for paths: it escapes each value, so that a name cannot lead to another endpoint.
@@ -44,9 +50,7 @@ export async function request(target, { method = "GET", json, body, signal } = {
   let response, text;
   try {
     body ??= json === undefined ? undefined : JSON.stringify(json);
-    // A relative URL would inherit a login in the page's address, which `fetch` refuses.
-    const url = location.origin + target;
-    response = await fetch(url, { method, body, cache: "no-store", signal: AbortSignal.any(signals) });
+    response = await send(target, { method, body, signal: AbortSignal.any(signals) });
     text = await response.text();
   } catch {
     signal?.throwIfAborted();
@@ -61,6 +65,9 @@ export async function request(target, { method = "GET", json, body, signal } = {
 
 /** The same for an endpoint of a broker. @param {string} target @param {Options} [options] */
 export const data = (target, options) => request(`/v1/data${target}`, options);
+
+/** @param {AbortSignal} [signal] @returns {Promise<{user: string | null, sees_cluster: boolean}>} */
+export const whoAmI = (signal) => request("/v1/me", { signal });
 
 /**
  * Waits, but no longer than until one of the signals aborts.
@@ -81,8 +88,7 @@ export const restAfter = (took, least) => Math.round(Math.max(least, Math.min(RE
 export const offsetsInterval = (partitions = []) => (partitions.length > 1000 ? 10_000 : 2000);
 
 /**
- * Calls `load` again and again while the page is open and visible. A denial ends that, because each one is a line in
- * the audit log. Returns a function that loads again at once.
+ * Calls `load` again and again while the page is open and visible. Returns a function that loads again at once.
  * @param {AbortSignal} signal
  * @param {number | (() => number)} interval In milliseconds.
  * @param {(error?: unknown) => void} report Gets each error, and nothing after a success.
@@ -93,17 +99,20 @@ export function poll(signal, interval, report, load) {
   (async () => {
     while (!signal.aborted) {
       const begun = performance.now();
+      let least = 0;
       waking = new AbortController();
       try {
         await load();
+        if (signal.aborted) return;
         report();
       } catch (error) {
         if (signal.aborted) return;
         report(error);
-        if (error instanceof Failure && error.status === 403) return;
+        if (hasStatus(error, 403)) least = AFTER_DENIAL_MS;
       }
       const took = performance.now() - begun;
-      await rest(restAfter(took, typeof interval === "number" ? interval : interval()), signal, waking.signal);
+      least ||= typeof interval === "number" ? interval : interval();
+      await rest(restAfter(took, least), signal, waking.signal);
       await visible();
     }
   })();

@@ -114,18 +114,21 @@ function makeRow({ name }) {
   return make("tr", {}, make("th", { scope: "row" }, page, make("small")));
 }
 
-function writeNumbers(row, partitions, incomplete) {
+function writeNumbers(row, partitions, incomplete, trouble) {
   const note = row.firstElementChild.lastElementChild;
-  write(note, incomplete ? `${incomplete} of ${partitions} under-replicated` : count(partitions, "partition"));
+  write(note, incomplete ? `${incomplete} of ${partitions} ${trouble}` : count(partitions, "partition"));
   note.classList.toggle("warns", incomplete > 0);
 }
 
-const updateNumbers = (row, { partitions, whole }) => writeNumbers(row, partitions, partitions - whole);
+const updateNumbers = (row, { partitions, whole }) =>
+  writeNumbers(row, partitions, partitions - whole, "without a leader or a replica");
 
 function updateRow(row, { name, partitions }, brokers) {
-  const isIncomplete = ({ leader, in_sync, replicas, adding = [], removing = [] }) =>
-    leader === null || in_sync.length + adding.length < replicas.length + removing.length;
-  writeNumbers(row, partitions.length, partitions.filter(isIncomplete).length);
+  const isIncomplete = ({ in_sync, replicas, adding = [], removing = [] }) =>
+    in_sync.length + adding.length < replicas.length + removing.length;
+  const offline = partitions.filter(({ leader }) => leader === null).length;
+  if (offline) writeNumbers(row, partitions.length, offline, "without a leader");
+  else writeNumbers(row, partitions.length, partitions.filter(isIncomplete).length, "under-replicated");
   while (row.children.length > brokers.length + 1) row.lastElementChild.remove();
   while (row.children.length < brokers.length + 1) row.append(make("td"));
   brokers.forEach((broker, place) => {

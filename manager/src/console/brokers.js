@@ -2,11 +2,12 @@
 
 import { href } from "./address.js";
 import { data, Failure, path, poll, request } from "./api.js";
-import { readable } from "./configs.js";
+import { valueCell } from "./configs.js";
 import { contains, number, printable, size } from "./format.js";
+import { freshness, subject } from "./freshness.js";
 import { make } from "./page.js";
 import { numeric, Table } from "./table.js";
-import { badge, bar, card, figures, finder, heading, hint, input, link, meter, notice, subject } from "./widgets.js";
+import { badge, bar, card, figures, finder, heading, hint, link, meter } from "./widgets.js";
 
 /** @import { Config } from "./configs.js" */
 
@@ -40,19 +41,22 @@ const STATES = /** @type {const} */ ({ up: "good", draining: "warn", away: "bad"
 
 /**
  * The manager knows the brokers even if none of them answers for the disks.
- * @param {AbortSignal} signal @param {(brokers: Broker[]) => void} draw
+ * @param {AbortSignal} signal
  */
-async function load(signal, draw) {
+async function load(signal) {
   /** @type {[PromiseSettledResult<Broker[]>, PromiseSettledResult<{brokers: Disk[]}>]} */
   const [brokers, disks] = await Promise.allSettled([request("/v1/brokers", { signal }), data("/brokers", { signal })]);
   if (brokers.status === "rejected") throw brokers.reason;
   const known = disks.status === "fulfilled" ? disks.value.brokers : [];
-  draw(brokers.value.map((broker) => ({ ...broker, disk: known.find(({ id }) => id === broker.id) })));
-  if (disks.status === "rejected") throw disks.reason;
+  return {
+    brokers: brokers.value.map((broker) => ({ ...broker, disk: known.find(({ id }) => id === broker.id) })),
+    gap: disks.status === "rejected" ? disks.reason : undefined,
+  };
 }
 
 /** The share of the file system that is in use. @param {Broker} broker */
-const used = ({ disk }) => (disk?.disk_bytes ? 1 - (disk.disk_free_bytes ?? 0) / disk.disk_bytes : null);
+const used = ({ disk }) =>
+  disk?.disk_bytes && disk.disk_free_bytes !== null ? 1 - disk.disk_free_bytes / disk.disk_bytes : null;
 
 /** @param {Broker} broker */
 const stateBadge = ({ state, demoted }) =>
@@ -82,10 +86,11 @@ export function brokersPage(signal) {
     numeric("Logs", ({ disk }) => disk?.log_bytes, size),
     { title: "Disk", cell: diskUse, order: (broker) => used(broker) ?? -1, className: "gauge" },
   ]);
-  const problem = notice();
-  poll(signal, INTERVAL_MS, problem.report, () =>
-    load(signal, (brokers) => table.update(brokers, "No brokers have joined yet.")),
-  );
+  const problem = freshness();
+  poll(signal, INTERVAL_MS, problem.report, async () => {
+    const { brokers, gap } = await load(signal);
+    table.update(brokers, "No brokers have joined yet.", gap);
+  });
   return [heading("Brokers"), problem.element, card(table.element)];
 }
 
@@ -93,6 +98,8 @@ export function brokersPage(signal) {
 export function brokerPage(signal, id) {
   /** The largest first. @type {[name: string, bytes: number][]} */
   let topics = [];
+  /** @type {unknown} */
+  let gap;
   const facts = figures();
   /** @type {Table<[name: string, bytes: number]>} */
   const table = new Table("Topics", ([name]) => name, [
@@ -113,12 +120,13 @@ export function brokerPage(signal, id) {
     table.update(
       topics.filter(([name]) => contains(name, box.value)),
       empty,
+      gap,
     );
   }
 
-  /** @param {Broker[]} brokers */
-  function update(brokers) {
-    const broker = brokers.find((broker) => String(broker.id) === id);
+  async function update() {
+    const found = await load(signal);
+    const broker = found.brokers.find((broker) => String(broker.id) === id);
     if (!broker) throw new Failure(`broker ${id} does not exist`, 404);
     const { state, demoted, partitions, leads, disk, feature_level } = broker;
     page.reveal();
@@ -133,10 +141,11 @@ export function brokerPage(signal, id) {
       Disk: size(disk?.disk_bytes),
     });
     topics = Object.entries(disk?.topics ?? {}).sort(([, one], [, other]) => other - one);
+    gap = disk ? "" : (found.gap ?? "the broker does not report its disk");
     draw();
   }
 
-  poll(signal, INTERVAL_MS, page.report, () => load(signal, update));
+  poll(signal, INTERVAL_MS, page.report, update);
   return [heading(`Broker ${id}`), ...page.content];
 }
 
@@ -144,9 +153,6 @@ export function brokerPage(signal, id) {
 function settingsOf(signal, id) {
   /** @type {{version: string | null, configs: Config[] | null} | undefined} */
   let broker;
-  /** @param {Config} config */
-  const value = (config) =>
-    make("div", { className: "stack" }, printable(config.value), make("small", {}, readable(config)));
   /** @type {Table<Config>} */
   const table = new Table("Settings", ({ name }) => name, [
     {
@@ -154,16 +160,11 @@ function settingsOf(signal, id) {
       cell: ({ name, documentation }) => make("b", { title: documentation }, name),
       order: ({ name }) => name,
     },
-    { title: "Value", cell: value },
+    { title: "Value", cell: valueCell },
     { title: "", cell: ({ is_default }) => (is_default ? "" : badge("set")) },
   ]);
-  const box = input("setting", {
-    type: "search",
-    placeholder: "Find settings",
-    ariaLabel: "Find settings",
-    oninput: draw,
-  });
-  const problem = notice();
+  const box = finder("Find settings", draw, "setting");
+  const problem = freshness();
 
   function draw() {
     if (!broker) return;

@@ -2,9 +2,10 @@
 
 import { poll, request } from "./api.js";
 import { contains, printable, size } from "./format.js";
+import { freshness } from "./freshness.js";
 import { make } from "./page.js";
 import { numeric, Table } from "./table.js";
-import { card, finder, heading, hint, notice } from "./widgets.js";
+import { card, finder, heading, hint } from "./widgets.js";
 
 /**
  * @typedef {object} Client
@@ -37,7 +38,7 @@ export function clientsPage(signal) {
     numeric("Bytes out", ({ bytes_out }) => bytes_out, size),
   ]);
   const box = finder("Find clients", draw);
-  const problem = notice();
+  const problem = freshness();
 
   function draw() {
     if (!clients) return;

@@ -3,7 +3,7 @@
 import { data, path } from "./api.js";
 import { openDialog, warning } from "./dialog.js";
 import { contains, duration, number, printable, size, typedDuration } from "./format.js";
-import { count, make, write } from "./page.js";
+import { count, make } from "./page.js";
 import { Table } from "./table.js";
 import { badge, bar, button, field, finder, input } from "./widgets.js";
 
@@ -12,7 +12,7 @@ import { badge, bar, button, field, finder, input } from "./widgets.js";
 /** @typedef {{name: string, value: string, is_default: boolean, documentation: string}} Config */
 
 /** A change of these can delete records. They also come first among the defaults. */
-const DESTRUCTIVE = ["cleanup.policy", "retention.bytes", "retention.ms"];
+const DESTRUCTIVE = ["cleanup.policy", "job.expiry.ms", "retention.bytes", "retention.ms"];
 /** A change of these can delete the records that only the bucket stores. */
 const TIERING = ["remote.log.delete.on.disable", "remote.storage.enable"];
 
@@ -22,6 +22,12 @@ export function readable({ name, value }) {
   if (!format) return "";
   if (amount > Number.MAX_SAFE_INTEGER || (amount === -1 && name.startsWith("retention."))) return "no limit";
   return amount > 0 ? format(amount) : "";
+}
+
+/** A value with its unit below. A number is never wrapped. @param {Config} config */
+export function valueCell(config) {
+  const className = Number.isNaN(Number(config.value)) ? "stack" : "stack word";
+  return make("div", { className }, make("span", {}, printable(config.value)), make("small", {}, readable(config)));
 }
 
 /** Refuses a duration or a size without a unit: 30 would be 30 ms. @param {string} name @param {string} typed */
@@ -67,17 +73,12 @@ export function configsTab(kind, owner, reload) {
   let configs = null;
   const name = (/** @type {Config} */ config) =>
     make("div", { className: "stack" }, make("b", {}, config.name), explanation(config.documentation));
-  const value = (/** @type {Config} */ config) =>
-    make("div", { className: "stack" }, make("span", {}, printable(config.value)), make("small", {}, readable(config)));
-  /** @param {Config} config */
-  function edit({ name }) {
-    const open = () => configs?.filter((it) => it.name === name).forEach((it) => change(kind, owner, it, reload));
-    return button("Change", open, { ariaLabel: `Change ${name}` });
-  }
+  const edit = (/** @type {Config} */ config) =>
+    button("Change", () => change(kind, owner, config, reload), { ariaLabel: `Change ${config.name}` });
   /** @type {Table<Config>} */
   const table = new Table("Configs", ({ name }) => name, [
     { title: "Config", cell: name, order: ({ name }) => name, className: "wide" },
-    { title: "Value", cell: value },
+    { title: "Value", cell: valueCell },
     {
       title: "Source",
       cell: ({ is_default }) => (is_default ? badge("default") : badge("set", "good")),
@@ -116,40 +117,36 @@ function change(kind, owner, config, reload) {
       ? "For example, 1MiB or 2G. "
       : "";
   const destroys = DESTRUCTIVE.includes(name) || TIERING.includes(name);
-  const preview = make("p", { className: "outcome", role: "status" });
 
-  /** A change that can delete records takes two steps. @param {string} text Empty before the first. */
-  function showPreview(text) {
-    write(preview, text);
-    preview.hidden = !text;
-    write(confirm, destroys && !text ? "Preview" : "Change");
-    confirm.classList.toggle("danger", Boolean(text));
+  /** @param {{dry_run?: boolean}} options */
+  function send(options) {
+    const value = wanted.value.trim();
+    demandUnit(name, value);
+
+    const json = { configs: { [name]: value || null }, ...options };
+    return data(path`/${kind}s/${owner}`, { method: "PATCH", json });
   }
 
-  const confirm = openDialog({
+  async function preview() {
+    const { understood, deletes } = await send({ dry_run: true });
+    return [make("p", { className: "outcome" }, `${meanings(understood)} ${loss(deletes)}`.trim())];
+  }
+
+  openDialog({
     title: `Change ${name} of ${owner}`,
     content: [
       explanation(documentation),
       field("Value", wanted, `${example}Leave it empty for the default.`),
       ...(destroys ? [warning("Records that the new value does not retain are deleted. This cannot be undone.")] : []),
-      preview,
     ],
     action: "Change",
+    destroys,
+    preview: destroys ? preview : undefined,
     async submit() {
-      const [value, isPreview] = [wanted.value.trim(), destroys && preview.hidden];
-      demandUnit(name, value);
-      const json = { configs: { [name]: value || null }, ...(isPreview && { dry_run: true }) };
-      const { understood, deletes } = await data(path`/${kind}s/${owner}`, { method: "PATCH", json });
-      if (!isPreview) {
-        reload();
-        return `${name} was changed.${meanings(understood)}`;
-      }
-      // The field may have changed while the broker answered.
-      if (value === wanted.value.trim()) showPreview(`${meanings(understood)} ${loss(deletes)}`.trim());
-      return undefined;
+      const { understood } = await send({});
+      reload();
+      return `${name} was changed.${meanings(understood)}`;
     },
   });
-  wanted.addEventListener("input", () => showPreview(""));
-  showPreview("");
   wanted.select();
 }

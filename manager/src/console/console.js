@@ -1,24 +1,22 @@
 // The console of a Flotilla cluster. It asks one manager once a second, and at once after an event.
 
 import { duration, listen, mark, room, showBoard, showManagers } from "./board.js";
-import { data } from "./api.js";
 import { consoles, showDev } from "./dev.js";
 import { followEvents } from "./events.js";
 import { printable } from "./format.js";
-import { showGroups } from "./groups.js";
-import { logOut } from "./logout.js";
+import { endSession } from "./freshness.js";
+import { followGroups } from "./groups.js";
 import { foldNotices, withLinks } from "./notices.js";
 import { chosen, showPartition } from "./partition.js";
 import { ask, count, find, make, pause, show, visible, write } from "./page.js";
 import { isOverview, route, title } from "./router.js";
+import { followLogouts } from "./session.js";
 import { followTraffic } from "./traffic.js";
 
 const INTERVAL_MS = 1000;
 /** With this many partitions, each answer takes the manager some time. Then the page asks less often. */
 const MANY_PARTITIONS = 5000;
 const LONG_INTERVAL_MS = 5000;
-/** A broker asks all others for the groups, so this takes more work. */
-const GROUPS_INTERVAL_MS = 3000;
 
 /** At the last answer. */
 let brokerCount = 3;
@@ -29,6 +27,9 @@ let wake = () => {};
 let sign = "";
 
 async function refresh() {
+  const me = await ask("/v1/me");
+  showUser(me);
+  if (!me.sees_cluster) return showNoHealth();
   if (!isOverview()) return showHealth(await ask("/v1/status"));
   const part = encodeURIComponent(find("filter").value.trim());
   const status = await ask("/v1/status");
@@ -79,6 +80,17 @@ function showHealth({ problems, notices = [], manager, brokers, partition_count,
   showLines(isHealthy ? [whatMayStop(brokers)] : problems);
   showLines(notices, "notices", "warning");
   foldNotices(notices.length);
+  find("others").replaceChildren();
+}
+
+function showNoHealth() {
+  document.body.dataset.health = "hidden";
+  showSign("", "");
+  write(find("verdict"), "Your topics and queues");
+  write(find("source"), "");
+  showLines(["To see the health, the brokers and the events, you need an ACL that allows describe on the cluster."]);
+  showLines([], "notices");
+  foldNotices(0);
   find("others").replaceChildren();
 }
 
@@ -150,17 +162,9 @@ async function run() {
   }
 }
 
-async function runGroups() {
-  while (!isOverview() || (await showGroups())) {
-    await pause(GROUPS_INTERVAL_MS);
-    await visible();
-  }
-}
-
-async function showUser() {
-  const { me } = await data("/users").catch(() => ({}));
-  write(find("user"), printable(me ?? ""));
-  find("logout").hidden = !me;
+function showUser({ user }) {
+  write(find("user"), printable(user ?? ""));
+  find("logout").hidden = !user;
 }
 
 async function onChoice() {
@@ -186,9 +190,9 @@ listen();
 addEventListener("hashchange", onChoice);
 addEventListener("keydown", onEscape);
 find("filter").addEventListener("input", () => wake());
-find("logout").addEventListener("click", logOut);
+find("logout").addEventListener("click", endSession);
+followLogouts();
 followEvents(() => wake());
 followTraffic();
+followGroups();
 run();
-runGroups();
-showUser();

@@ -2,11 +2,13 @@
 
 import { data, poll } from "./api.js";
 import { contains } from "./format.js";
+import { freshness } from "./freshness.js";
+import { gapOf, lacksLag } from "./gaps.js";
 import { make } from "./page.js";
 import { queueBadges } from "./queue.js";
 import { extendLag, remembered } from "./series.js";
 import { numeric, Table } from "./table.js";
-import { badge, card, finder, heading, hint, link, links, notice } from "./widgets.js";
+import { badge, card, finder, heading, link, links } from "./widgets.js";
 
 /**
  * @typedef {object} Listed
@@ -35,6 +37,7 @@ function stateBadges(group) {
   const { state, jobs } = group;
   // "Empty" would suggest a queue without jobs.
   if (jobs) return jobs.running ? badge("running", "good") : badge("idle");
+  if (group.group_type === "share" && group.lag === null) return badge("unknown", "warn");
   return badge(state, state === "Stable" ? "good" : state === "Empty" ? "" : "warn");
 }
 
@@ -55,10 +58,9 @@ function groupList(signal, isShown, empty, columns, typed = () => "") {
     { title: "State", cell: stateBadges, order: (group) => stateBadges(group).textContent },
     ...columns,
   ]);
-  const problem = notice();
-  const partial = hint("Some groups may be missing: a broker does not respond or has too many groups. Search by name.");
-  partial.hidden = true;
-  const draw = () => groups && table.update(groups.filter(isShown), empty(groups));
+  const problem = freshness();
+  let gap = "";
+  const draw = () => groups && table.update(groups.filter(isShown), empty(groups), gap);
   poll(signal, INTERVAL_MS, problem.report, async () => {
     const found = await data("/groups", { signal });
     /** @type {Listed[]} */
@@ -69,10 +71,10 @@ function groupList(signal, isShown, empty, columns, typed = () => "") {
     }
     groups = all;
     remembered(groups).forEach(({ group, lag }) => extendLag(group, lag));
-    partial.hidden = found.complete;
+    gap = gapOf(found, all.filter(isShown).filter(lacksLag));
     draw();
   });
-  return { problem: problem.element, content: [table.element, partial], draw };
+  return { problem: problem.element, content: [table.element], draw };
 }
 
 const members = numeric("Members", (/** @type {Listed} */ { members }) => members, undefined, "minor");
@@ -100,7 +102,7 @@ export function consumersTab(signal, topic) {
   const list = groupList(
     signal,
     ({ topics }) => Object.hasOwn(topics, topic),
-    () => "No group reads this topic.",
+    () => "No group that you may see reads this topic.",
     [members, numeric("Lag in this topic", ({ topics }) => topics[topic])],
   );
   return { content: [list.problem, ...list.content] };

@@ -2,7 +2,7 @@
 
 import { printable } from "./format.js";
 import { find, make, write } from "./page.js";
-import { button, notice } from "./widgets.js";
+import { button, field, hint, input, notice } from "./widgets.js";
 
 const TOAST_MS = 6000;
 let toastTimer = 0;
@@ -14,48 +14,99 @@ export function toast(text) {
   toastTimer = setTimeout(() => write(find("toast"), ""), TOAST_MS);
 }
 
+/** @typedef {(Node | string)[]} Content */
+
 /**
  * @typedef {object} Question
  * @property {string} title
- * @property {(Node | string)[]} content
- * @property {string} action The text of the button that submits.
- * @property {string} [dismiss] The text of the button that closes it without a change.
+ * @property {Content | Promise<Content>} content Nothing can be submitted until the content has arrived.
+ * @property {string} action The text of the button that makes the change.
+ * @property {string} [dismiss] The text of the button that closes the dialog without a change.
  * @property {boolean} [destroys]
- * @property {() => Promise<string | undefined>} submit Returns what it has done, or nothing to keep the dialog open.
+ * @property {() => Promise<Content>} [preview] Says what the fields would do. The change needs a current preview.
+ * @property {() => Promise<string>} submit Makes the change, and returns what it has done.
  */
 
 /**
- * Opens a dialog, and returns the button that submits it. Without a field, Cancel has the focus.
+ * Opens a dialog. Without a field, the button that dismisses it has the focus. With a preview, Enter in a field only
+ * previews, and the change has a button of its own.
  * @param {Question} question
  */
-export function openDialog({ title, content, action, dismiss = "Cancel", destroys = false, submit }) {
+export async function openDialog({ title, content, action, dismiss = "Cancel", destroys = false, preview, submit }) {
   const problem = notice();
-  const confirm = make("button", { type: "submit", className: destroys ? "primary danger" : "primary" }, action);
+  const loading = hint("Loading\u2026");
+  const outcome = make("div", { className: "preview", role: "status", hidden: true });
   const cancel = button(dismiss, () => dialog.close());
-  const actions = make("div", { className: "actions" }, cancel, confirm);
-  const form = make("form", {}, make("h2", {}, printable(title)), ...content, problem.element, actions);
+  const confirm = make("button", { className: destroys ? "primary danger" : "primary", disabled: true }, action);
+  const first = preview ? make("button", { disabled: true }, "Preview") : confirm;
+  const actions = make("div", { className: "actions" }, cancel, ...new Set([first, confirm]));
+  const form = make("form", {}, make("h2", {}, printable(title)), loading, outcome, problem.element, actions);
   const dialog = make("dialog", { ariaLabel: title, onclose: () => dialog.remove() }, form);
+  let edits = 0;
+
+  /** @param {() => Promise<Content>} describe */
+  async function showPreview(describe) {
+    const before = edits;
+    const described = await describe();
+    // A field may have changed while the broker answered.
+    if (edits !== before) return;
+
+    outcome.replaceChildren(...described);
+    outcome.hidden = confirm.disabled = false;
+  }
+
+  function withdrawPreview() {
+    edits++;
+    outcome.hidden = confirm.disabled = true;
+  }
+
+  async function change() {
+    const done = await submit();
+    dialog.close();
+    toast(done);
+  }
+
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
-    if (confirm.ariaDisabled) return;
-    confirm.ariaDisabled = "true";
+    if (form.ariaBusy) return;
+
+    form.ariaBusy = "true";
     problem.report();
     try {
-      const done = await submit();
-      if (done) {
-        dialog.close();
-        toast(done);
-      }
+      await (preview && event.submitter !== confirm ? showPreview(preview) : change());
     } catch (error) {
       problem.report(error);
       // Closing the dialog does not take the request back.
       if (!dialog.open) toast(`${title}: ${problem.element.textContent}`);
     }
-    confirm.ariaDisabled = null;
+    form.ariaBusy = null;
   });
+  if (preview) {
+    form.addEventListener("input", withdrawPreview);
+    form.addEventListener("change", ({ target }) => target instanceof HTMLSelectElement && withdrawPreview());
+  }
+
   document.body.append(dialog);
   dialog.showModal();
-  return confirm;
+  try {
+    loading.replaceWith(...(await content));
+    first.disabled = false;
+    /** @type {HTMLElement | null} */ (form.querySelector(":is(input, select, textarea):enabled"))?.focus();
+  } catch (error) {
+    loading.remove();
+    problem.report(error);
+  }
+}
+
+/** The field in which a person confirms a deletion. @param {string} kind @param {string} name */
+export function typedName(kind, name) {
+  const typed = input("name", { required: true });
+
+  function check() {
+    if (typed.value.trim() !== name) throw new Error(`type ${name} to delete this ${kind}`);
+  }
+
+  return { element: field(`Type the ${kind}'s name to confirm`, typed), check };
 }
 
 /** What a person must know before submitting. @param {string} text */

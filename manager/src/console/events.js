@@ -1,5 +1,6 @@
 // What happens, as it happens: each request waits for the next events.
 
+import { whoAmI } from "./api.js";
 import { ask, clock, find, make, pause, visible, write } from "./page.js";
 
 /** The most events on the page. */
@@ -10,7 +11,7 @@ export async function followEvents(onNews) {
   let last = 0;
   for (;;) {
     // If the manager does not answer, the page says so already.
-    const events = await ask(`/v1/events?after=${last}`, { within: 10_000 }).catch(() => []);
+    const events = await eventsAfter(last).catch(() => []);
     if (events.length) {
       const isFirst = last === 0;
       last = events.at(-1).time_us;
@@ -23,6 +24,10 @@ export async function followEvents(onNews) {
     await visible();
     showTimes();
   }
+}
+
+async function eventsAfter(time) {
+  return (await whoAmI()).sees_cluster ? ask(`/v1/events?after=${time}`, { within: 10_000 }) : [];
 }
 
 /** The page may be open for days, and yesterday's events have their day. */

@@ -44,6 +44,14 @@ export function typedDuration(milliseconds) {
   return `${milliseconds / length}${unit}`;
 }
 
+/** The reverse of `typedDuration`, in milliseconds. @param {string} text */
+export function parseDuration(text) {
+  const [, amount, typedUnit] = text.trim().match(/^(\d+(?:\.\d+)?) ?([a-z]*)$/) ?? [];
+  const length = typedUnit === "ms" || amount === "0" ? 1 : UNITS.find(([, unit]) => unit === typedUnit)?.[0];
+  if (!length) throw new Error(`'${text}' is not a duration: write a number and a unit, such as 30s, 5min, 2h or 7d`);
+  return Math.round(Number(amount) * length);
+}
+
 /** Local time, such as 2026-03-01 14:30:00.000. Producers may set any number as a timestamp. @param {number} time */
 export function moment(time) {
   if (time < 0) return UNKNOWN;

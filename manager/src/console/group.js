@@ -9,17 +9,20 @@ import { typeOf } from "./consumers.js";
 import { openDialog, warning } from "./dialog.js";
 import { failedTab } from "./failed.js";
 import { contains, duration, number, printable, runs, sentence, total } from "./format.js";
+import { subject } from "./freshness.js";
+import { lacksLag, leaderWarnings } from "./gaps.js";
 import { jobsTab } from "./jobs.js";
 import { keysTab } from "./keys.js";
 import { count, make, show, write } from "./page.js";
-import { ageText, queueFigures, queueWarnings } from "./queue.js";
-import { queueButtons } from "./queue-actions.js";
+import { ageText, deadLetterTopic, queueFigures, queueWarnings, sourcesOf } from "./queue.js";
+import { deleteQueue, queueButtons } from "./queue-actions.js";
+import { changeQueue } from "./queue-settings.js";
 import { redrive } from "./redrive.js";
 import { resetOffsets } from "./reset.js";
 import { extendLag } from "./series.js";
 import { numeric, Table } from "./table.js";
 import { tabs } from "./tabs.js";
-import { bar, button, figures, finder, heading, link, meter, subject, summary } from "./widgets.js";
+import { bar, button, figures, finder, heading, link, meter, summary } from "./widgets.js";
 
 /** @import { View } from "./tabs.js" */
 /** @typedef {{member: string, instance: string | null, client: string, host: string}} Member */
@@ -51,6 +54,7 @@ import { bar, button, figures, finder, heading, link, meter, subject, summary } 
  * @property {Record<string, number | null>} [awaiting_redrive_by_topic]
  * @property {import("./queue.js").KnownJobs} [jobs]
  * @property {boolean} [redrive_position]
+ * @property {(string | null)[]} [dead_letter_sources] A name is null if the user may not see it.
  */
 
 /** A member's line names this many of its topics. */
@@ -90,7 +94,9 @@ function grouped(positions, keys) {
 
 /** @param {Group} group @param {Ages} ages */
 function groupFigures(group, ages) {
-  const { state, assignor, members, partitions, jobs } = group;
+  const { state, assignor, members, partitions } = group;
+  // The broker counts only the topics that the user may see.
+  const jobs = partitions.length ? group.jobs : null;
   if (isShare(group)) {
     const values = queueFigures(jobs, members.length);
     if (jobs?.failed && !group.awaiting_redrive_complete) values.Failed += "+";
@@ -101,7 +107,7 @@ function groupFigures(group, ages) {
   }
 
   return {
-    Lag: number(lagOf(partitions)),
+    Lag: number(partitions.length ? lagOf(partitions) : null),
     Members: number(members.length),
     State: state.replace(/.*Rebalance/, "Rebalancing"),
     Type: typeOf(group),
@@ -117,6 +123,9 @@ function troubles(group) {
   if (group.redrive_position) return ["This group only records which jobs were redriven, so it has no lag."];
   if (isShare(group)) {
     const texts = queueWarnings(group).map(({ text }) => text);
+    const sources = sourcesOf(group);
+    if (sources) texts.push(`This is a dead-letter queue: its jobs are the failed jobs of ${sources}.`);
+
     const failing = recordsIn(group.partitions, "archiving");
     if (failing) {
       texts.push(`Not yet in the dead-letter topic: ${count(failing, "job")}. If this persists, check that topic.`);
@@ -150,14 +159,18 @@ export function groupPage(signal, name) {
     { name: "members", title: "Workers", isShown: isShare, open: membersTab },
     { name: "configs", title: "Configs", open: () => configsTab("group", name, reload) },
   ]);
-  const again = button("Redrive failed jobs", () => redrive(name, group.partitions, reload));
+  const again = button("Redrive failed jobs", () => redrive(name, reload));
   const letters = make("a", { className: "name", hidden: true }, "Dead letters");
   const controls = make("span", { className: "queue-controls" });
-  const remove = button("Delete group", () => deleteGroup(group), { className: "danger" });
-  const actions = [letters, again, button("Reset offsets", () => resetOffsets(group, reload)), remove, controls];
+  const topic = make("a", { href: href("topics", name, "configs"), className: "name" }, "Topic");
+  const settings = button("Settings", () => changeQueue(name, reload));
+  const reset = button("Reset offsets", () => resetOffsets(group, reload));
+  // Deleting only a queue's group would make its finished jobs run again.
+  const remove = button("", () => (isQueue(group) ? deleteQueue(name) : deleteGroup(group)), { className: "danger" });
+  const actions = [topic, letters, again, settings, reset, controls, remove];
   const warnings = make("div", { className: "warnings" });
   const failedJobs = make("a", { href: href(address().section, name, "failed") });
-  const page = subject(actions, top, views.element);
+  const page = subject(actions, warnings, make("p", { className: "failures" }, failedJobs), top, views.element);
   const reload = poll(
     signal,
     () => offsetsInterval(group?.partitions),
@@ -167,18 +180,18 @@ export function groupPage(signal, name) {
       await ages.look(group.redrive_position || isShare(group) ? [] : group.partitions);
       page.reveal();
       facts.update(groupFigures(group, ages));
-      // Deleting a queue's group would make its finished jobs run again.
-      remove.hidden = isQueue(group);
+      write(remove, isQueue(group) ? "Delete queue" : "Delete group");
+      topic.hidden = settings.hidden = !isQueue(group);
       again.hidden = !isShare(group) || isQueue(group);
       const buttons = isQueue(group) ? queueButtons(name, group.jobs, reload) : [];
       show(controls, buttons, { key: ({ textContent }) => textContent, create: (control) => control });
 
-      const failed = group.configs?.find((config) => config.name === "errors.deadletterqueue.topic.name")?.value;
+      const failed = deadLetterTopic(group);
       Object.assign(letters, { hidden: !failed, href: href("topics", failed ?? "") });
       const awaiting = group.awaiting_redrive;
       const verb = awaiting === 1 ? "awaits" : "await";
       write(failedJobs, awaiting ? `${count(awaiting, "failed job")} ${verb} a redrive.` : "");
-      show(warnings, troubles(group), { create: warning });
+      show(warnings, [...leaderWarnings(group.partitions.filter(lacksLag)), ...troubles(group)], { create: warning });
 
       if (!chart) {
         chart = new Chart(isShare(group) ? "Unfinished jobs" : "Lag", number, signal);
@@ -188,8 +201,7 @@ export function groupPage(signal, name) {
       views.update(group);
     },
   );
-  again.hidden = true;
-  return [heading(name, ...actions), warnings, make("p", { className: "failures" }, failedJobs), ...page.content];
+  return [heading(name, ...actions), ...page.content];
 }
 
 /** The offset at which the group continues. It opens that record. @param {string} title */
@@ -234,14 +246,14 @@ function positionsTab(group, ages) {
     ...columns,
     {
       title: "",
-      cell: ({ lag }) => meter((lag ?? 0) / Math.max(1, most), "Lag relative to the largest lag"),
+      cell: ({ lag }) => (lag === null ? "" : meter(lag / Math.max(1, most), "Lag relative to the largest lag")),
       className: isShare(group) ? "gauge minor" : "gauge",
     },
   ]);
   const box = finder("Find topics", draw);
 
   function draw() {
-    const empty = positions.length ? "No topics match your search." : "The group has no offsets and no assignments.";
+    const empty = positions.length ? "No topics match your search." : "The group reads no topic that you may see.";
     table.update(
       positions.filter(({ topic }) => contains(topic, box.value)),
       empty,

@@ -1,13 +1,18 @@
 // Consumer groups and queues, and how their lag has changed since the page was opened.
 
 import { Ages } from "./ages.js";
-import { data, path } from "./api.js";
+import { data, path, poll, request } from "./api.js";
 import { duration } from "./format.js";
-import { ask, count, find, make, show, write } from "./page.js";
+import { freshness } from "./freshness.js";
+import { gapOf, lacksLag } from "./gaps.js";
+import { count, find, make, show, write } from "./page.js";
 import { queueTable, worstFirst } from "./queue.js";
+import { isOverview } from "./router.js";
 import { extendLag, remembered } from "./series.js";
 import { link } from "./widgets.js";
 
+/** A broker asks all others for the groups, so this takes more work than the status. */
+const INTERVAL_MS = 3000;
 /** The samples in a curve. */
 const SAMPLES = 40;
 /** The overview has this many consumer groups and as many queues. */
@@ -25,20 +30,27 @@ let ages = new Map();
 /** The first applies the ACLs of the user. A manager that shows no data without a login has only the second. */
 let source = "/v1/data/groups";
 
-/** Returns whether this manager can tell. */
-export async function showGroups() {
-  let groups;
+export function followGroups() {
+  const state = freshness();
+  find("work").prepend(state.element);
+
+  const signal = new AbortController().signal;
+  const reload = poll(signal, INTERVAL_MS, state.report, async () => isOverview() && showGroups(await listGroups()));
+  addEventListener("hashchange", () => isOverview() && reload());
+}
+
+async function listGroups() {
   try {
-    ({ groups } = await ask(source, { within: 10_000 }));
+    return await request(source);
   } catch (error) {
-    if (error.status === 403 && source !== "/v1/groups") {
-      source = "/v1/groups";
-      return showGroups();
-    }
-    find("groups").hidden = find("queues").hidden = true;
-    return error.status !== 404;
+    if (error.status !== 403 || source === "/v1/groups") throw error;
+    source = "/v1/groups";
+    return listGroups();
   }
-  groups = groups.filter((group) => !group.redrive_position);
+}
+
+async function showGroups(found) {
+  const groups = found.groups.filter((group) => !group.redrive_position);
   const behind = remembered(groups);
   past = new Map(behind.map(({ group, lag }) => [group, extendLag(group, lag).slice(-SAMPLES)]));
   const isShare = ({ group_type }) => group_type === "share";
@@ -48,8 +60,9 @@ export async function showGroups() {
   const isAll = groups.length === queues.length + readers.length;
   write(find("all-groups"), isAll ? "" : `All ${count(groups.length, "group")}`);
 
-  find("queues").hidden = queues.length === 0;
-  queueList.update(queues, "");
+  const gap = gapOf(found, queues.filter(lacksLag));
+  find("queues").hidden = queues.length === 0 && !gap;
+  queueList.update(queues, "", gap);
 
   const draw = () =>
     show(find("group-list"), readers, { key: (it) => it.group, create: makeGroup, update: updateGroup });
@@ -57,7 +70,6 @@ export async function showGroups() {
   draw();
   if (source !== "/v1/groups") await findAges(readers.filter(({ lag }) => lag));
   draw();
-  return true;
 }
 
 /** It takes some requests for each group, so it looks at a few in each round, those that have waited longest first. */
@@ -90,7 +102,7 @@ function updateGroup(item, { group, members, lag }) {
   const oldest = ages.get(group)?.oldest;
   const age = oldest ? `, ${duration(oldest)}` : "";
   write(text, lag === null ? "lag unknown" : lag ? `${lag.toLocaleString("en")} behind${age}` : "caught up");
-  const samples = (past.get(group) ?? []).map(({ value }) => value ?? 0);
+  const samples = (past.get(group) ?? []).flatMap(({ value }) => value ?? []);
   const most = Math.max(1, ...samples);
   const points = samples.map((value, place) => `${SAMPLES - samples.length + place},${19 - (18 * value) / most}`);
   curve.firstElementChild.setAttribute("points", points.join(" "));

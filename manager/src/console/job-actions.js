@@ -1,16 +1,27 @@
-// The buttons and dialogs that change one unfinished or held job.
+// The buttons and dialogs that change one job.
 
 import { data, path } from "./api.js";
 import { openDialog, warning } from "./dialog.js";
-import { jobSummary } from "./job.js";
+import { jobSummary, STATES } from "./job.js";
 import { make } from "./page.js";
+import { letterOf, redriveOne } from "./redrive.js";
 import { button } from "./widgets.js";
 
-/** @typedef {import("./job.js").Summary & {state: string}} Job */
+/**
+ * `letter` and `status` are known if a failed job comes from a list, and `awaits_redrive` if it was looked up.
+ * @typedef {import("./job.js").Summary & {
+ *   state: string, letter?: {partition: number, offset: number}, status?: "ready" | "uncertain" | "missing",
+ *   awaits_redrive?: boolean
+ * }} Job
+ */
+
 /** @typedef {{cause: "blocked" | "held_back" | "transaction", blocked_by?: string | null}} NotReady */
 
 /** A list of keys does not know the values of their jobs. @param {Job} job */
-const summary = (job) => jobSummary(job, job.value === undefined ? "The key's first job" : undefined);
+export function summary(job) {
+  if (job.status === "missing") return jobSummary(job, "The job was deleted");
+  return jobSummary(job, job.value === undefined ? "The value is not shown" : undefined);
+}
 
 /** A job that starts while its dialog is open must keep its lock. @param {Job} job @returns {Record<string, string>} */
 const scope = (job) => (job.state === "running" ? { running: "true" } : {});
@@ -44,6 +55,32 @@ function cancel(job, reload) {
   });
 }
 
+/** @param {Job} job @param {() => void} reload */
+function discardLetter(job, reload) {
+  const { group, topic, id } = job;
+
+  openDialog({
+    title: `Discard job ${id} of ${group}?`,
+    content: [summary(job), warning("The job will no longer count as failed, and no redrive will send the job again.")],
+    action: "Discard the job",
+    dismiss: "Keep the job",
+    destroys: true,
+    async submit() {
+      const query = new URLSearchParams({ consumer: group, ...letterOf(job) });
+      await data(`${path`/topics/${topic}/discard`}?${query}`, { method: "POST" });
+      reload();
+      return "Discarded 1 failed job.";
+    },
+  });
+}
+
+/** @param {Job} job @param {() => void} reload */
+function letterButtons(job, reload) {
+  const again = job.status === "missing" ? "" : button("Redrive", () => redriveOne(job, reload));
+  const remove = button("Discard", () => discardLetter(job, reload), { className: "danger" });
+  return make("span", { className: "badges" }, again, remove);
+}
+
 /** What a due job still waits for. @param {NotReady} _ */
 const stillWaits = ({ cause, blocked_by }) =>
   ({
@@ -74,11 +111,12 @@ function retry(job, reload) {
 
 /** Only a queue, whose group has the name of its topic, can retry a job. @param {Job} job @param {() => void} reload */
 export function jobButtons(job, reload) {
-  if (job.state === "failing") return "";
+  if (job.letter || job.awaits_redrive) return letterButtons(job, reload);
+  if (job.state === "failing" || !(job.state in STATES)) return "";
 
   const isHeld = job.state === "held";
   const mayRetry = job.topic === job.group && ["scheduled", "retrying", "running", "held"].includes(job.state);
-  const label = isHeld || job.state === "running" ? "Retry" : "Run now";
+  const label = isHeld ? "Retry" : job.state === "running" ? "End lock" : "Run now";
   const now = mayRetry ? button(label, () => retry(job, reload)) : "";
   const remove = button(isHeld ? "Discard" : "Cancel job", () => cancel(job, reload), { className: "danger" });
   return make("span", { className: "badges" }, now, remove);

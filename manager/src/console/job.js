@@ -1,7 +1,7 @@
 // One job: its summary in a list, and the dialog with its whole content.
 
 import { recordHref } from "./address.js";
-import { data, path } from "./api.js";
+import { data, hasStatus, path } from "./api.js";
 import { duration, moment, printable } from "./format.js";
 import { make } from "./page.js";
 import { badge, button, notice } from "./widgets.js";
@@ -33,16 +33,17 @@ const fromNow = (time) => (time && time > Date.now() ? `in ${duration(time - Dat
 
 /**
  * A state, and when a delayed job is due or the lock of a running job ends.
- * @param {{state: State, due_ms: number | null, locked_until_ms?: number | null}} job
+ * @param {{state: string, due_ms: number | null, locked_until_ms?: number | null}} job
  */
 export function stateBadge({ state, due_ms, locked_until_ms }) {
   const lockEnds = fromNow(locked_until_ms);
   const note = lockEnds ? `lock ends ${lockEnds}` : fromNow(due_ms);
-  return make("span", { className: "badges" }, badge(state, STATES[state]), make("small", {}, note));
+  const kind = STATES[/** @type {State} */ (state)];
+  return make("span", { className: "badges" }, badge(state, kind), make("small", {}, note));
 }
 
-/** The whole text of a reason, with its line breaks. @param {string} reason */
-export const reasonText = (reason) => make("span", { className: "whole" }, reason.replaceAll(" | ", "\n"));
+/** The whole text of a reason. @param {string} reason */
+export const reasonText = (reason) => make("span", { className: "whole" }, reason);
 
 /** @param {string} label @param {string | null | undefined} text */
 const entry = (label, text) =>
@@ -52,36 +53,62 @@ const entry = (label, text) =>
 const headerText = ({ key, key_base64, value, value_base64 }) =>
   `${key ?? key_base64}=${value ?? (value_base64 ? `${value_base64} (base64)` : "")}`;
 
-/** @param {string} queue @param {string} id */
-async function showJob(queue, id) {
+/** @param {string} label @param {number | null | undefined} time */
+const timeEntry = (label, time) => entry(label, time == null ? null : moment(time));
+
+/** @param {string} queue @param {string} id A job's id, or else its deduplication id. */
+async function lookUp(queue, id) {
+  const byDeduplicationId = () => data(`${path`/queues/${queue}/jobs`}?${new URLSearchParams({ id })}`);
+  if (!/^\d+:\d+$/.test(id)) return byDeduplicationId();
+
+  try {
+    return await data(path`/queues/${queue}/jobs/${id}`);
+  } catch (error) {
+    if (!hasStatus(error, 400, 404)) throw error;
+    return byDeduplicationId().catch((other) => Promise.reject(hasStatus(other, 404) ? error : other));
+  }
+}
+
+/**
+ * Opens the dialog with a whole job, and returns the dialog.
+ * @param {string} queue @param {string} id @param {(job: any) => Node | string} [buttonsOf]
+ */
+export function showJob(queue, id, buttonsOf = () => "") {
   const details = make("dl", { className: "job-details" });
   const problem = notice();
-  const close = make("div", { className: "actions" }, button("Close", () => dialog.close()));
-  const title = `Job ${id} of ${queue}`;
-  const content = make("form", {}, make("h2", {}, title), details, problem.element, close);
-  const dialog = make("dialog", { ariaLabel: title, onclose: () => dialog.remove() }, content);
+  const actions = make("div", { className: "actions" }, button("Close", () => dialog.close()));
+  const title = make("h2", {}, printable(`Job ${id} of ${queue}`));
+  const content = make("form", {}, title, details, problem.element, actions);
+  const dialog = make("dialog", { ariaLabel: title.textContent, onclose: () => dialog.remove() }, content);
   document.body.append(dialog);
   dialog.showModal();
 
-  try {
-    const job = await data(path`/queues/${queue}/jobs/${id}`);
-    details.append(
-      ...entry("State", job.state + (job.behind_transaction ? ", behind an open transaction" : "")),
-      ...entry("Blocked by", job.blocked_by && `job ${job.blocked_by}, which is ${job.blocker_state ?? "finished"}`),
-      ...entry("Lock ends", job.locked_until_ms && moment(job.locked_until_ms)),
-      ...entry("Attempts", job.attempts?.toString()),
-      ...entry("Reason", job.reason?.replaceAll(" | ", "\n")),
-      ...entry("Identity", job.identity),
-      ...entry("Key", job.key),
-      ...entry("Key in base64", job.key_base64),
-      ...entry("Headers", job.headers?.map(headerText).join("\n") || null),
-      ...entry("Value", job.value),
-      ...entry("Value in base64", job.value_base64),
-    );
-  } catch (error) {
-    problem.report(error);
-  }
+  lookUp(queue, id).then((job) => {
+    details.append(...entry("Id", job.id === id ? null : job.id), ...entriesOf(job));
+    // Each button opens a dialog of its own, after which these details are out of date.
+    const buttons = buttonsOf({ ...job, group: queue, topic: queue });
+    actions.prepend(make("span", { onclick: () => dialog.close() }, buttons));
+  }, problem.report);
+  return dialog;
 }
+
+/** @param {any} job As the schema `JobDetails` of the OpenAPI document describes it. */
+const entriesOf = (job) => [
+  ...entry("State", job.state + (job.behind_transaction ? ", behind an open transaction" : "")),
+  ...entry("Blocked by", job.blocked_by && `job ${job.blocked_by}, which is ${job.blocker_state ?? "finished"}`),
+  ...timeEntry("Timestamp", job.timestamp_ms),
+  ...timeEntry("Due", job.due_ms),
+  ...timeEntry("Lock ends", job.locked_until_ms),
+  ...timeEntry("Failed at", job.failed_ms),
+  ...entry("Attempts", job.attempts?.toString()),
+  ...entry("Reason", job.reason),
+  ...entry("Identity", job.identity),
+  ...entry("Key", job.key),
+  ...entry("Key in base64", job.key_base64),
+  ...entry("Headers", job.headers?.map(headerText).join("\n") || null),
+  ...entry("Value", job.value),
+  ...entry("Value in base64", job.value_base64),
+];
 
 /**
  * A queue's id opens the whole job, and the id of another share group's job opens its record.

@@ -3,11 +3,12 @@
 import { address, href } from "./address.js";
 import { data, path, poll } from "./api.js";
 import { number, printable } from "./format.js";
+import { freshness } from "./freshness.js";
 import { idLink, stateBadge } from "./job.js";
 import { jobButtons } from "./job-actions.js";
 import { make } from "./page.js";
 import { numeric, Table } from "./table.js";
-import { hint, notice } from "./widgets.js";
+import { hint } from "./widgets.js";
 
 /** @import { Group } from "./group.js" */
 /** @import { State } from "./job.js" */
@@ -70,7 +71,7 @@ export function keysTab(signal, { group, partitions }, onChange) {
 
   /** @type {Table<Backlog>} */
   const table = new Table("Held and blocked keys", ({ topic, key }) => `${topic}/${key}`, columns(group, refresh));
-  const problem = notice();
+  const problem = freshness();
   const reload = poll(signal, INTERVAL_MS, problem.report, async () => {
     table.update((await Promise.all(topics.map(keysOf))).flat(), "No key is held, and no job is blocked.");
   });

@@ -4,11 +4,13 @@
 //! other client does, and inserts what it gets as text, never as HTML.
 
 use axum::Router;
-use axum::http::HeaderMap;
+use axum::extract::Request;
 use axum::http::header::{
-    ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, VARY,
+    ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, VARY, WWW_AUTHENTICATE,
     X_CONTENT_TYPE_OPTIONS,
 };
+use axum::http::{HeaderMap, StatusCode};
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
@@ -30,6 +32,7 @@ GET /v1/topics      the topics: ?prefix=  ?contains=  ?limit=  ?after=
 GET /v1/partitions  the partitions: ?prefix=  ?contains=  ?limit=  ?after=
 GET /v1/events      recent cluster events. With ?after=TIME_US, waits for newer events
 GET /v1/groups      the groups, as reported by a broker
+GET /v1/me          the user who has logged in
 GET /v1/rebalance   the next moves of replicas and leaders, or why nothing moves
 GET /v1/topics/TOPIC/partitions/N  the current state of a partition's replicas
 ANY /v1/data/PATH   a broker's /PATH, with the ACLs of the user: /v1/data/topics
@@ -38,6 +41,7 @@ GET /openapi.yaml   all endpoints, as an OpenAPI document
 
 /// The files of the page: path, type and content.
 const FILES: &[(&str, &str, &str)] = &[
+    ("/login.html", "text/html", LOGIN_PAGE),
     ("/console.css", "text/css", include_str!("console.css")),
     ("/pages.css", "text/css", include_str!("pages.css")),
     ("/console.svg", "image/svg+xml", include_str!("console.svg")),
@@ -58,30 +62,37 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/events.js", SCRIPT, include_str!("events.js")),
     ("/failed.js", SCRIPT, include_str!("failed.js")),
     ("/format.js", SCRIPT, include_str!("format.js")),
+    ("/freshness.js", SCRIPT, include_str!("freshness.js")),
+    ("/gaps.js", SCRIPT, include_str!("gaps.js")),
     ("/group.js", SCRIPT, include_str!("group.js")),
     ("/groups.js", SCRIPT, include_str!("groups.js")),
     ("/held.js", SCRIPT, include_str!("held.js")),
     ("/job.js", SCRIPT, include_str!("job.js")),
     ("/job-actions.js", SCRIPT, include_str!("job-actions.js")),
+    ("/job-list.js", SCRIPT, include_str!("job-list.js")),
+    ("/job-pages.js", SCRIPT, include_str!("job-pages.js")),
     ("/jobs.js", SCRIPT, include_str!("jobs.js")),
     ("/keys.js", SCRIPT, include_str!("keys.js")),
     ("/link.js", SCRIPT, include_str!("link.js")),
-    ("/logout.js", SCRIPT, include_str!("logout.js")),
+    ("/login.js", SCRIPT, include_str!("login.js")),
     ("/notices.js", SCRIPT, include_str!("notices.js")),
     ("/page.js", SCRIPT, include_str!("page.js")),
     ("/partition.js", SCRIPT, include_str!("partition.js")),
     ("/queue.js", SCRIPT, include_str!("queue.js")),
     ("/queue-actions.js", SCRIPT, include_str!("queue-actions.js")),
+    ("/queue-settings.js", SCRIPT, include_str!("queue-settings.js")),
     ("/queues.js", SCRIPT, include_str!("queues.js")),
     ("/rates.js", SCRIPT, include_str!("rates.js")),
     ("/record.js", SCRIPT, include_str!("record.js")),
     ("/records.js", SCRIPT, include_str!("records.js")),
     ("/redrive.js", SCRIPT, include_str!("redrive.js")),
+    ("/replicas.js", SCRIPT, include_str!("replicas.js")),
     ("/reset.js", SCRIPT, include_str!("reset.js")),
     ("/router.js", SCRIPT, include_str!("router.js")),
     ("/search.js", SCRIPT, include_str!("search.js")),
     ("/send.js", SCRIPT, include_str!("send.js")),
     ("/series.js", SCRIPT, include_str!("series.js")),
+    ("/session.js", SCRIPT, include_str!("session.js")),
     ("/table.js", SCRIPT, include_str!("table.js")),
     ("/tabs.js", SCRIPT, include_str!("tabs.js")),
     ("/throughput.js", SCRIPT, include_str!("throughput.js")),
@@ -93,6 +104,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/widgets.js", SCRIPT, include_str!("widgets.js")),
 ];
 const SCRIPT: &str = "text/javascript";
+const LOGIN_PAGE: &str = include_str!("login.html");
 
 pub(crate) fn routes() -> Router {
     FILES.iter().fold(Router::new(), |routes, (path, kind, content)| {
@@ -100,12 +112,37 @@ pub(crate) fn routes() -> Router {
     })
 }
 
+/// Whether a script of the console has sent a request. See `session.js`.
+pub(crate) fn is_script(headers: &HeaderMap) -> bool {
+    headers.get("x-requested-with").is_some_and(|sender| sender == "console")
+}
+
+fn is_browser(headers: &HeaderMap) -> bool {
+    let accept = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
+    accept.split(',').any(|kind| kind.trim().starts_with("text/html"))
+}
+
+/// Gives a browser that is refused a page on which it can log in again. The status and the challenges are kept.
+pub(crate) async fn offer_login(request: Request, next: Next) -> Response {
+    let is_browser = is_browser(request.headers());
+    let response = next.run(request).await;
+    if !is_browser || !matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+        return response;
+    }
+
+    let mut page = file("text/html", LOGIN_PAGE);
+    *page.status_mut() = response.status();
+    for challenge in response.headers().get_all(WWW_AUTHENTICATE) {
+        page.headers_mut().append(WWW_AUTHENTICATE, challenge.clone());
+    }
+    page
+}
+
 /// `GET /`: the console for browsers, and a list of pages for all others.
 pub(crate) async fn home(headers: HeaderMap) -> Response {
-    let accepts = |accept: &str| accept.split(',').any(|kind| kind.trim().starts_with("text/html"));
-    let mut response = match headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()) {
-        Some(accept) if accepts(accept) => file("text/html", include_str!("console.html")),
-        _ => PAGES.into_response(),
+    let mut response = match is_browser(&headers) {
+        true => file("text/html", include_str!("console.html")),
+        false => PAGES.into_response(),
     };
     response.headers_mut().insert(VARY, ACCEPT.as_str().parse().expect("a header name is a value"));
     response

@@ -1,10 +1,10 @@
 // Requests to the manager, and changes of the page. All text from the server becomes text nodes.
 
+import { send } from "./session.js";
+
 /** Asks the manager that served this page. Throws an Error with its sentence, or if it does not answer in time. */
 export async function ask(path, { method = "GET", within = 4000 } = {}) {
-  // A relative URL would inherit a login in the page's address, which `fetch` refuses.
-  const url = location.origin + path;
-  const answer = await fetch(url, { method, cache: "no-store", signal: AbortSignal.timeout(within) });
+  const answer = await send(path, { method, signal: AbortSignal.timeout(within) });
   const text = await answer.text();
   if (!answer.ok) {
     throw Object.assign(new Error(text.trim() || `status ${answer.status}`), { status: answer.status });

@@ -1,15 +1,21 @@
-// The dialogs that change a whole queue: pause, resume, retry and purge.
+// The dialogs that change a whole queue: pause, resume, retry, purge and delete.
 
+import { href } from "./address.js";
 import { data, path } from "./api.js";
-import { openDialog, warning } from "./dialog.js";
+import { openDialog, typedName, warning } from "./dialog.js";
 import { count } from "./page.js";
+import { sourcesOf } from "./queue.js";
 import { redrive } from "./redrive.js";
 import { button, field, select } from "./widgets.js";
 
+/** @import { Group } from "./group.js" */
 /** @import { KnownJobs } from "./queue.js" */
 
 /** @param {string} queue @param {string} verb @param {string} [query] */
 const post = (queue, verb, query = "") => data(path`/queues/${queue}/${verb}` + query, { method: "POST" });
+
+/** A dialog counts the jobs when it opens. @param {string} queue @returns {Promise<Group>} */
+const describe = (queue) => data(path`/groups/${queue}`);
 
 /** @param {string} queue @param {boolean} pauses @param {() => void} reload */
 function setPaused(queue, pauses, reload) {
@@ -32,32 +38,53 @@ function setPaused(queue, pauses, reload) {
 
 /** @param {string} queue @param {() => void} reload */
 function retry(queue, reload) {
-  const all = select("all", [
-    ["false", "Jobs that are held, or wait after a failed attempt"],
-    ["true", "Scheduled jobs too"],
+  const described = describe(queue);
+  const which = select("which", [
+    ["", "Jobs that are held, or wait after a failed attempt"],
+    ["?all=true", "Scheduled jobs too"],
+    ["?running=true", "Running jobs too: their workers lose their locks"],
   ]);
 
+  /** @param {Group} group */
+  function aboutLetters({ awaiting_redrive }) {
+    if (!awaiting_redrive) return "";
+    return ` Retry skips dead letters. To run the ${count(awaiting_redrive, "failed job")} again, choose Redrive.`;
+  }
+
   openDialog({
-    title: `Retry the delayed and held jobs of ${queue} now?`,
-    content: [warning("The jobs become due now, and keep their attempts."), field("Which jobs", all)],
+    title: `Retry the jobs of ${queue} now?`,
+    content: described.then((group) => [
+      warning(`The jobs become due now, and keep their attempts.${aboutLetters(group)}`),
+      field("Which jobs", which),
+    ]),
     action: "Retry now",
     async submit() {
-      const { retried } = await post(queue, "retry", `?all=${all.value}`);
+      const { retried } = await post(queue, "retry", which.value);
       reload();
-      return `Made ${count(retried, "job")} due now.`;
+      return `Made ${count(retried, "job")} due now.${aboutLetters(await described)}`;
     },
   });
 }
 
+/** @param {Group} group */
+function purgeEffect(group) {
+  const { jobs } = group;
+  const amount = jobs
+    ? count(jobs.waiting + jobs.delayed + (jobs.blocked ?? 0), "job")
+    : "an unknown number of jobs, because a leader does not respond";
+
+  const sources = sourcesOf(group);
+  const kept = sources
+    ? `These jobs are the failed jobs of ${sources}, which can then no longer be redriven.`
+    : "Running jobs finish, and failed jobs are kept.";
+  return `This cancels all waiting, blocked and delayed jobs, so they never run: now ${amount}. ${kept}`;
+}
+
 /** @param {string} queue @param {() => void} reload */
 function purge(queue, reload) {
-  const effect =
-    "This cancels all waiting, blocked and delayed jobs, so they never run. Running jobs finish, and failed jobs " +
-    "are kept.";
-
   openDialog({
     title: `Purge queue ${queue}?`,
-    content: [warning(effect)],
+    content: describe(queue).then((group) => [warning(purgeEffect(group))]),
     action: "Purge the queue",
     dismiss: "Keep the jobs",
     destroys: true,
@@ -69,13 +96,51 @@ function purge(queue, reload) {
   });
 }
 
+/** @param {Group} group @param {string[]} topics Those that are deleted. */
+function deletionEffect(group, topics) {
+  const { jobs } = group;
+  const unfinished = jobs && count(jobs.waiting + jobs.delayed + jobs.running + (jobs.blocked ?? 0), "unfinished job");
+  const failed = jobs?.failed == null ? "its failed jobs" : count(jobs.failed, "failed job");
+
+  const sources = sourcesOf(group);
+  return [
+    `This deletes the queue with ${unfinished ?? "an unknown number of unfinished jobs"}, its settings, and `,
+    topics.length > 1 ? `${failed}. The topics ${topics.join(" and ")} are deleted.` : "its topic.",
+    topics.length < 2 && jobs?.failed !== 0 ? " A dead-letter topic of another name is kept." : "",
+    sources && ` The queue's jobs are the failed jobs of ${sources}.`,
+    " This cannot be undone.",
+  ].join("");
+}
+
+/** @param {string} queue */
+export function deleteQueue(queue) {
+  const target = path`/queues/${queue}`;
+  const typed = typedName("queue", queue);
+  const planned = Promise.all([describe(queue), data(`${target}?dry_run=true`, { method: "DELETE" })]);
+
+  openDialog({
+    title: `Delete queue ${queue}?`,
+    content: planned.then(([group, { topics }]) => [warning(deletionEffect(group, topics)), typed.element]),
+    action: "Delete queue",
+    destroys: true,
+    async submit() {
+      typed.check();
+      await data(target, { method: "DELETE" });
+      location.hash = href("queues");
+      return `Queue ${queue} was deleted.`;
+    },
+  });
+}
+
 /** @param {string} queue @param {KnownJobs} jobs @param {() => void} reload */
 export function queueButtons(queue, jobs, reload) {
-  const pauses = !jobs?.paused;
+  // Without a leader it is unknown whether the queue is paused, so both buttons are offered.
+  const pauses = jobs ? [!jobs.paused] : [true, false];
+
   return [
-    button(pauses ? "Pause" : "Resume", () => setPaused(queue, pauses, reload)),
-    button("Retry", () => retry(queue, reload), { title: "Make delayed and held jobs due now" }),
-    button("Redrive", () => redrive(queue, [{ topic: queue }], reload), { title: "Send the failed jobs again" }),
+    ...pauses.map((pauses) => button(pauses ? "Pause" : "Resume", () => setPaused(queue, pauses, reload))),
+    button("Retry", () => retry(queue, reload), { title: "Make delayed and held jobs due now, or end locks" }),
+    button("Redrive", () => redrive(queue, reload), { title: "Send the failed jobs again" }),
     button("Purge", () => purge(queue, reload), { className: "danger", title: "Cancel all unfinished jobs" }),
   ];
 }

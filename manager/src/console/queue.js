@@ -45,8 +45,13 @@ export const queueFigures = (jobs, workers) => ({
   Oldest: jobs?.waiting ? ageText(jobs.oldest_waiting_ms) : "\u2013",
 });
 
-/** A name that is safe in a command that a person copies into a shell. @param {string} name */
-const argument = (name) => (/^\w[\w.-]*$/.test(name) ? name : "NAME");
+/** Missing if the group has none, or the user may not see the configs. @param {import("./group.js").Group} group */
+export const deadLetterTopic = ({ configs }) =>
+  configs?.find(({ name }) => name === "errors.deadletterqueue.topic.name")?.value;
+
+/** The queues whose failed jobs a dead-letter queue contains, in words. @param {import("./group.js").Group} group */
+export const sourcesOf = ({ dead_letter_sources = [] }) =>
+  [...new Set(dead_letter_sources.map((name) => name ?? "a queue that you may not see"))].join(" and ");
 
 /** Why jobs are held back, and what to do. @param {Jobs} jobs */
 function heldBack({ held_back, stalled, at_blocked_limit, at_backoff_limit, at_memory_limit, at_lock_limit }) {
@@ -78,8 +83,8 @@ function heldBack({ held_back, stalled, at_blocked_limit, at_backoff_limit, at_m
         "scheduled jobs.";
 }
 
-/** Why jobs do not run or are lost, each as a label and as a longer text. @param {Omit<Queue, "members">} _ */
-export function queueWarnings({ group, jobs }) {
+/** Why jobs do not run or are lost, each as a label and as a longer text. @param {{jobs?: KnownJobs}} _ */
+export function queueWarnings({ jobs }) {
   if (!jobs) return [];
 
   const { held = 0, behind_transaction = 0 } = jobs;
@@ -87,7 +92,7 @@ export function queueWarnings({ group, jobs }) {
     {
       applies: jobs.paused,
       label: "paused",
-      text: `The queue is paused, so workers get no jobs. To continue, run: flotilla queue resume ${argument(group)}`,
+      text: "The queue is paused, so workers get no jobs. To continue, choose Resume.",
     },
     {
       applies: jobs.awaits_promotion,
@@ -130,9 +135,9 @@ export const queueBadges = (queue) =>
   queueWarnings(queue).map(({ label, text }) => Object.assign(badge(label, "warn"), { title: text }));
 
 /** @param {Queue} queue */
-const isStopped = ({ jobs }) => Boolean(jobs?.stalled || jobs?.paused);
+const isStopped = ({ jobs }) => !jobs || jobs.stalled || jobs.paused;
 
-/** Stalled and paused queues first, and then by failed, dropped and waiting jobs. @param {Queue[]} queues */
+/** Unknown, stalled and paused queues first, and then by failed, dropped and waiting jobs. @param {Queue[]} queues */
 export const worstFirst = (queues) =>
   [...queues].sort(
     (one, other) =>
@@ -165,7 +170,8 @@ export function queueTable(further = []) {
   function name(queue) {
     const blocked = queue.jobs?.blocked ? [badge(`${number(queue.jobs.blocked)} blocked`, "")] : [];
     const ordered = queue.jobs?.ordered ? [badge("ordered", "")] : [];
-    const labels = [...ordered, ...queueBadges(queue), ...blocked];
+    const unknown = queue.jobs || !Object.keys(queue.topics ?? {}).length ? [] : [badge("unknown", "warn")];
+    const labels = [...unknown, ...ordered, ...queueBadges(queue), ...blocked];
     return make("span", { className: "badges" }, link(sectionOf(queue), queue.group), ...labels);
   }
 

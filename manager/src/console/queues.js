@@ -2,10 +2,13 @@
 
 import { data, poll } from "./api.js";
 import { contains } from "./format.js";
+import { freshness } from "./freshness.js";
+import { gapOf } from "./gaps.js";
 import { make } from "./page.js";
 import { queueTable } from "./queue.js";
 import { queueButtons } from "./queue-actions.js";
-import { card, finder, heading, hint, notice } from "./widgets.js";
+import { createQueue } from "./queue-settings.js";
+import { button, card, finder, heading } from "./widgets.js";
 
 /** @import { Jobs, Queue } from "./queue.js" */
 /** @typedef {{name: string, workers: number} & (Jobs | {waiting?: undefined})} Listed */
@@ -28,24 +31,23 @@ export function queuesPage(signal) {
   const controls = ({ group, jobs }) => make("span", { className: "badges" }, ...queueButtons(group, jobs, reload));
   const table = queueTable([{ title: "", cell: controls, className: "controls" }]);
   const box = finder("Find queues", draw);
-  const problem = notice();
-  const partial = hint("Some queues may be missing, because a broker does not respond.");
-  partial.hidden = true;
+  const problem = freshness();
+  let gap = "";
 
   function draw() {
     if (!queues) return;
-    const none = "There are no queues that you may see. To create a queue, run: flotilla queue create NAME";
     const shown = queues.filter(({ group }) => contains(group, box.value));
-    table.update(shown, queues.length ? "No queues match your search." : none);
+    table.update(shown, queues.length ? "No queues match your search." : "There are no queues that you may see.", gap);
   }
 
   const reload = poll(signal, INTERVAL_MS, problem.report, async () => {
     /** @type {{queues: Listed[], complete: boolean}} */
     const found = await data("/queues", { signal });
     queues = found.queues.map(asQueue);
-    partial.hidden = found.complete;
+    gap = gapOf(found, queues.filter(({ jobs }) => !jobs));
     draw();
   });
 
-  return [heading("Queues", box), problem.element, card(table.element, partial)];
+  const create = button("Create queue", createQueue, { className: "primary" });
+  return [heading("Queues", box, create), problem.element, card(table.element)];
 }

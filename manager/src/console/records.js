@@ -5,7 +5,7 @@ import { moment, number, printable, runs, sentence } from "./format.js";
 import { waiting } from "./held.js";
 import { count, make, show, write } from "./page.js";
 import { makeRecord, recordHeads } from "./record.js";
-import { identity, Search } from "./search.js";
+import { identity, Search, unquoted } from "./search.js";
 import { button, field, hint, input, notice, select } from "./widgets.js";
 
 /** @import { View } from "./tabs.js" */
@@ -28,14 +28,16 @@ function searchForm(onSubmit) {
   time.value = moment(Date.parse(given("time")) || Date.now() - 3_600_000).slice(0, 19);
   const offset = input("offset", { type: "number", min: "0", required: true, value: given("offset") || "0" });
   const partition = input("partition", { type: "number", min: "0", placeholder: "all", value: given("partition") });
+  const key = input("key", { placeholder: "any", value: given("key") });
   const filter = input("filter", {
     type: "search",
     placeholder: "Text, or a field: status = PAID",
     value: given("filter"),
   });
   const fields = [field("Show", from), field("Time", time), field("Offset", offset), field("Partition", partition)];
+  const filters = [field("Exact key", key), field("Filter", filter)];
   const submit = make("button", { type: "submit" }, "Search");
-  const element = make("form", { className: "search" }, ...fields, field("Filter", filter), submit);
+  const element = make("form", { className: "search" }, ...fields, ...filters, submit);
 
   function adapt() {
     fields[1].hidden = time.disabled = from.value !== "time";
@@ -52,11 +54,13 @@ function searchForm(onSubmit) {
       from: from.value === "newest" ? "" : from.value,
       ...place,
       partition: partition.value,
+      key: key.value,
       filter: filter.value,
     });
     return {
       from: place.time || place.offset || from.value.replace("oldest", "earliest"),
       partition: partition.value ? partition.valueAsNumber : undefined,
+      key: key.value || undefined,
       filter: filter.value,
     };
   }
@@ -79,16 +83,16 @@ function searchForm(onSubmit) {
  */
 function status({ messages, scanned, remaining, skipped, undecoded, passed, unavailable, trouble }, state, partitions) {
   const held = waiting(partitions);
-  const ending = held ? "" : " The search is complete.";
+  const hasGaps = unavailable.size > 0 || skipped > 0;
   const found = count(messages.length, "record");
   const read = `${number(scanned)} of ${number(scanned + remaining)} offsets read`;
+  const none = held ? "No committed records" : "No records";
+  const whole = `${messages.length ? found : none}.${held ? "" : " The search is complete."}`;
   const texts = {
     searching: scanned ? `Searching: ${read}, ${found} found.` : "Searching\u2026",
     cancelled: `Cancelled: ${read}, ${found} found.`,
     failed: `Stopped: ${read}, ${found} found.`,
-    done: remaining
-      ? `${found}.`
-      : `${messages.length ? found : held ? "No committed records" : "No records"}.${ending}`,
+    done: hasGaps ? `The search is incomplete: ${found} found.` : remaining ? `${found}.` : whole,
     live: messages.length ? `Live: the last ${found}.` : "Live: waiting for records.",
     paused: `Paused: ${found}.`,
   };
@@ -137,7 +141,8 @@ export function recordsTab(signal, { name, partitions }, sent) {
     const isRunning = state === "searching" || state === "live";
     const read = partitions.filter(({ partition }) => partition === (wanted.partition ?? partition));
     write(words, status(search, state, read));
-    write(reading, search.understood ? `The filter matches ${printable(search.understood)}.` : "");
+    const aboutKeys = /^\s*key\s*=/i.test(wanted.filter) ? " To search for a key, use the field Exact key." : "";
+    write(reading, search.understood ? `The filter matches ${printable(search.understood)}.${aboutKeys}` : "");
     reading.hidden = !search.understood;
     write(stop, state === "live" ? "Pause" : "Cancel");
     words.dataset.state = state;
@@ -148,9 +153,10 @@ export function recordsTab(signal, { name, partitions }, sent) {
     progress.hidden = state !== "searching";
     progress.value = search.scanned / Math.max(1, search.scanned + search.remaining);
     const isLinked = (/** @type {number} */ offset) => wanted.partition !== undefined && wanted.from === String(offset);
+    const marked = unquoted(wanted.filter) ?? wanted.filter;
     show(list, search.messages, {
       key: identity,
-      create: (message) => makeRecord(name, message, wanted.filter, isLinked(message.offset)),
+      create: (message) => makeRecord(name, message, marked, isLinked(message.offset)),
     });
   }
 
@@ -196,6 +202,7 @@ export function recordsTab(signal, { name, partitions }, sent) {
     content: [form.element, problem.element, reading, line, heads, list, more],
     update(topic) {
       latest = topic.partitions;
+      search.grow(latest.length);
       // A search that has ended must not call itself complete once the records that it could not read are committed.
       if (state === "done") return;
       partitions = latest;

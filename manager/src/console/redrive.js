@@ -5,13 +5,21 @@ import { openDialog, warning } from "./dialog.js";
 import { duration, number } from "./format.js";
 import { jobSummary } from "./job.js";
 import { count } from "./page.js";
+import { deadLetterTopic, sourcesOf } from "./queue.js";
 import { field, input, row, select } from "./widgets.js";
+
+/** @import { Group } from "./group.js" */
+/** @import { Job } from "./job-actions.js" */
 
 const forceChoice = () =>
   select("force", [
     ["false", "Refuse"],
     ["true", "Send the jobs to them too"],
   ]);
+
+/** The parameters that select a failed job. @param {Job} job @returns {Record<string, string>} */
+export const letterOf = ({ id, letter }) =>
+  letter ? { partition: String(letter.partition), offset: String(letter.offset) } : { job: id };
 
 /** Returns what it has done, in words. @param {string} topic @param {Record<string, string>} parameters */
 async function send(topic, parameters) {
@@ -27,35 +35,46 @@ async function send(topic, parameters) {
   ].join("");
 }
 
-/** @param {string} group @param {{topic: string}[]} partitions @param {() => void} reload */
-export function redrive(group, partitions, reload) {
-  const topics = [...new Set(partitions.map(({ topic }) => topic))];
-  const topic = select(
-    "topic",
-    topics.map((name) => [name, name]),
-  );
-  const to = input("to", { placeholder: "the same topic" });
+/** A dead-letter queue without a dead-letter topic of its own sends its jobs back. @param {Group} group */
+function effect(group) {
+  const sources = deadLetterTopic(group) ? "" : sourcesOf(group);
+  const limit = "A redrive sends up to 1,000 jobs, as new records, and continues where the last redrive stopped.";
+  if (sources) return `This sends the failed jobs of ${sources} back to where they failed. ${limit}`;
+
+  const awaiting = group.awaiting_redrive;
+  return awaiting == null ? limit : `Failed jobs that await a redrive: ${number(awaiting)}. ${limit}`;
+}
+
+/** @param {string} name @param {() => void} reload */
+export function redrive(name, reload) {
+  const topic = Object.assign(select("topic", []), { required: true });
+  const to = input("to", { placeholder: "where they failed" });
   const force = forceChoice();
-  topic.required = true;
+
+  /** @param {Group} group */
+  function content(group) {
+    const topics = new Set(group.partitions.map(({ topic }) => topic));
+    topic.append(...[...topics].map((name) => new Option(name)));
+    const places = row(field("Jobs of topic", topic), field("To topic", to));
+    return [warning(effect(group)), places, field("If other groups read that topic", force)];
+  }
+
   openDialog({
-    title: `Redrive the failed jobs of ${group}`,
-    content: [
-      warning("This sends up to 1,000 failed jobs again, as new records. It continues where the last redrive stopped."),
-      row(field("Jobs of topic", topic), field("To topic", to)),
-      field("If other groups read that topic", force),
-    ],
+    title: `Redrive the failed jobs of ${name}`,
+    content: data(path`/groups/${name}`).then(content),
     action: "Redrive",
     async submit() {
-      const done = await send(topic.value, { consumer: group, to: to.value.trim() || topic.value, force: force.value });
+      const target = to.value.trim();
+      const done = await send(topic.value, { consumer: name, force: force.value, ...(target && { to: target }) });
       reload();
       return done;
     },
   });
 }
 
-/** @param {import("./failed.js").FailedJob} job @param {() => void} reload */
+/** @param {Job} job @param {() => void} reload */
 export function redriveOne(job, reload) {
-  const { group, topic, partition, offset } = job;
+  const { group, topic } = job;
   const isUncertain = job.status === "uncertain";
   const effect = isUncertain
     ? `Check this record first. If topic ${topic} was created again, this record is not the job that failed.`
@@ -71,7 +90,7 @@ export function redriveOne(job, reload) {
     ],
     action: "Redrive",
     async submit() {
-      const letter = { partition: String(partition), offset: String(offset), include_uncertain: String(isUncertain) };
+      const letter = { ...letterOf(job), include_uncertain: String(isUncertain) };
       const done = await send(topic, { consumer: group, force: force.value, ...letter });
       reload();
       return done;

@@ -3,23 +3,17 @@
 import { data, path } from "./api.js";
 import { openDialog, warning } from "./dialog.js";
 import { moment, number } from "./format.js";
-import { count, make, write } from "./page.js";
+import { count } from "./page.js";
 import { numeric, Table } from "./table.js";
 import { field, input, row, select } from "./widgets.js";
 
-/** @typedef {{topic: string, partition: number, before: number | null, after: number}} Change */
+/** @typedef {{topic: string, partition: number, before: number | null, after: number, skips: number | null}} Change */
 
-/**
- * What the changes mean for the consumers. As in the lag, a group without a committed offset, or with a deleted one,
- * counts as being at the first record.
- * @param {Change[]} changes @param {import("./group.js").Position[]} positions
- */
-function effect(changes, positions) {
-  const known = new Map(positions.map((it) => [`${it.topic}/${it.partition}`, it]));
-  const distances = changes.map(({ topic, partition, before, after }) => {
-    const { committed, end, lag } = known.get(`${topic}/${partition}`) ?? {};
-    return after - (committed === before && end != null && lag ? end - lag : (before ?? after));
-  });
+/** What the changes mean for the consumers. @param {Change[]} changes */
+function effect(changes) {
+  const distances = changes.flatMap(({ skips }) => skips ?? []);
+  if (distances.length < changes.length) return "A leader does not respond, so the affected records cannot be counted.";
+
   const moved = (/** @type {number} */ sign) => distances.reduce((sum, it) => sum + Math.max(0, sign * it), 0);
   const effects = [
     moved(1) && `skip ${count(moved(1), "record")}`,
@@ -31,8 +25,6 @@ function effect(changes, positions) {
 /** @param {import("./group.js").Group} group @param {() => void} reload */
 export function resetOffsets({ group, group_type, members, partitions }, reload) {
   const topics = [...new Set(partitions.map(({ topic }) => topic))];
-  // The lag of a share group omits its finished jobs, so it does not tell the group's position.
-  const positions = group_type === "share" ? [] : partitions;
   const topic = select("topic", [
     ["", "All topics"],
     ...topics.map((name) => /** @type {[string, string]} */ ([name, name])),
@@ -56,8 +48,6 @@ export function resetOffsets({ group, group_type, members, partitions }, reload)
     numeric("Now", ({ before }) => before),
     numeric("After the reset", ({ after }) => after),
   ]);
-  const outcome = warning("");
-  const preview = make("div", { className: "preview" }, table.element, outcome);
 
   function wanted() {
     const place = { time: time.value && new Date(time.value).toISOString(), offset: offset.value }[to.value];
@@ -68,12 +58,8 @@ export function resetOffsets({ group, group_type, members, partitions }, reload)
     };
   }
 
-  /** @param {boolean} isShown */
-  function showPreview(isShown) {
-    preview.hidden = !isShown;
-    write(confirm, isShown ? "Reset offsets" : "Preview");
-    confirm.classList.toggle("danger", isShown);
-  }
+  /** @param {boolean} dry_run */
+  const send = (dry_run) => data(path`/groups/${group}/offsets`, { method: "POST", json: { ...wanted(), dry_run } });
 
   function adapt() {
     partition.disabled = !topic.value;
@@ -81,37 +67,33 @@ export function resetOffsets({ group, group_type, members, partitions }, reload)
       place.required = true;
       fields[at].hidden = place.disabled = place.name !== to.value;
     });
-    showPreview(false);
   }
 
+  topic.onchange = to.onchange = adapt;
+  adapt();
+
   const busy = `The group has ${count(members.length, "member")}. Stop its consumers before you reset its offsets.`;
-  const confirm = openDialog({
+  openDialog({
     title: `Reset the offsets of ${group}`,
     content: [
       ...(members.length ? [warning(busy)] : []),
       row(field("Topic", topic), field("Partition", partition)),
       row(field("Move to", to), ...fields),
-      preview,
     ],
-    action: "Preview",
-    async submit() {
-      const [json, dry_run] = [wanted(), preview.hidden];
-      const request = { method: "POST", json: { ...json, dry_run } };
-      const { partitions, repeated_jobs } = await data(path`/groups/${group}/offsets`, request);
-      if (!dry_run) {
-        reload();
-        return `The offsets of ${number(partitions.length)} of the group's partitions were reset.`;
-      }
+    action: "Reset offsets",
+    destroys: true,
+    async preview() {
+      const { partitions, repeated_jobs } = await send(true);
       table.update(partitions, "");
+
       const jobs = repeated_jobs == null ? "later finished jobs" : `up to ${count(repeated_jobs, "finished job")}`;
       const forgets = ` Its locks are released${repeated_jobs === 0 ? "" : `, and ${jobs} will run again`}.`;
-      write(outcome, effect(partitions, positions) + (group_type === "share" ? forgets : ""));
-      // A field may have changed while the broker answered.
-      showPreview(JSON.stringify(json) === JSON.stringify(wanted()));
-      return undefined;
+      return [table.element, warning(effect(partitions) + (group_type === "share" ? forgets : ""))];
+    },
+    async submit() {
+      const { partitions } = await send(false);
+      reload();
+      return `The offsets of ${number(partitions.length)} of the group's partitions were reset.`;
     },
   });
-  confirm.form?.addEventListener("input", adapt);
-  confirm.form?.addEventListener("change", (event) => event.target instanceof HTMLSelectElement && adapt());
-  adapt();
 }

@@ -6,7 +6,8 @@ import { visible } from "./page.js";
 /** @import { Message } from "./record.js" */
 /** @import { Topic } from "./topic.js" */
 /** @typedef {Record<string, [from: number, end: number]>} Ranges By partition. */
-/** @typedef {{from: string, partition?: number, filter: string}} Wanted */
+/** @typedef {{from: string, partition?: number, key?: string, filter: string}} Wanted */
+/** @typedef {{message: Message, time: number}} Ranked `time` is the latest timestamp of the matches up to this one. */
 
 /** How many records a search finds before it waits to be asked for more. */
 const PAGE = 50;
@@ -24,6 +25,13 @@ export const identity = ({ partition, offset }) => `${partition}/${offset}`;
 /** @param {Message} one @param {Message} other */
 const newestFirst = (one, other) =>
   other.timestamp_ms - one.timestamp_ms || other.offset - one.offset || other.partition - one.partition;
+
+/** By time, but each partition keeps its order. @param {Ranked} one @param {Ranked} other */
+const oldestFirst = (one, other) =>
+  one.time - other.time || one.message.partition - other.message.partition || one.message.offset - other.message.offset;
+
+/** The text inside the quotes, if the whole filter is one quoted text. @param {string} filter */
+export const unquoted = (filter) => filter.trim().match(/^(["'])((?:(?!\1).)+)\1$/s)?.[2];
 
 /** @param {Ranges} ranges */
 const length = (ranges) => Object.values(ranges).reduce((sum, [from, end]) => sum + Math.max(0, end - from), 0);
@@ -51,6 +59,10 @@ export class Search {
   #whole = 0;
   /** What is left to read. @type {Ranges | undefined} */
   #left;
+  /** The matches of a forward search, of which only the first are shown. @type {Ranked[]} */
+  #matches = [];
+  /** How many matches the finished pages of a forward search contain. */
+  #settled = 0;
   #topic;
   #wanted;
 
@@ -69,14 +81,25 @@ export class Search {
     return this.#wanted.from === "live" ? this.#tail(signal, onProgress) : this.#forward(signal, onProgress);
   }
 
+  /** Lets a tail read the partitions that were added since it began, from their start. @param {number} partitions */
+  grow(partitions) {
+    const left = this.#left;
+    if (!left || this.#wanted.from !== "live" || this.#wanted.partition !== undefined) return;
+
+    for (let partition = 0; partition < partitions; partition++) {
+      if (!this.unavailable.has(partition)) left[partition] ??= [0, 0];
+    }
+  }
+
   /**
    * One request. Only a tail waits for partitions without a leader.
    * @param {{from?: string, next?: Ranges, max: number, follow?: boolean}} step @param {AbortSignal} signal
    * @returns {Promise<{messages: Message[], next: Ranges, scanned: number}>}
    */
   async #step(step, signal) {
-    const json = { ...step, partition: this.#wanted.partition, filter: this.#wanted.filter };
-    if (/[=<>~]/.test(json.filter)) Object.assign(json, { fields: true });
+    const { partition, key, filter } = this.#wanted;
+    const text = unquoted(filter);
+    const json = { ...step, partition, key, filter: text ?? filter, fields: !text && /[=<>~]/.test(filter) };
     const found = await data(path`/topics/${this.#topic}/search`, { method: "POST", json, signal });
     signal.throwIfAborted();
     this.scanned += found.scanned;
@@ -92,19 +115,43 @@ export class Search {
     return found;
   }
 
-  /** @param {AbortSignal} signal @param {() => void} onProgress */
+  /**
+   * Merges the partitions by time. A partition is done for this page when it has a match that is too new for the page.
+   * @param {AbortSignal} signal @param {() => void} onProgress
+   */
   async #forward(signal, onProgress) {
-    const full = this.messages.length + PAGE;
-    do {
-      const found = await this.#step(
-        { from: this.#wanted.from, next: this.#left, max: full - this.messages.length },
-        signal,
-      );
-      this.messages.push(...found.messages);
-      this.#left = found.next;
-      this.remaining = length(found.next);
+    const full = this.#settled + PAGE;
+    if (!this.#left) this.#keep(await this.#step({ from: this.#wanted.from, max: PAGE + 1 }, signal), {});
+
+    for (;;) {
+      const left = this.#left ?? {};
+      const tooNew = this.#matches.slice(full);
+      this.messages = this.#matches.slice(0, full).map(({ message }) => message);
+      this.remaining = length(left) + tooNew.length;
       onProgress();
-    } while (this.remaining && this.messages.length < full);
+
+      const done = new Set(tooNew.map(({ message }) => message.partition));
+      const open = Object.entries(left).filter(([at]) => !done.has(Number(at)));
+      if (!open.length) break;
+
+      const next = Object.fromEntries(open);
+      this.#keep(await this.#step({ next, max: Math.min(PAGE * open.length, MAX_PER_REQUEST) }, signal), next);
+    }
+    this.#settled = full;
+  }
+
+  /** Adds a response to a forward search. @param {{messages: Message[], next: Ranges}} found @param {Ranges} asked */
+  #keep({ messages, next }, asked) {
+    const waiting = Object.entries(this.#left ?? {}).filter(([at]) => !(at in asked));
+    this.#left = { ...Object.fromEntries(waiting), ...next };
+
+    const times = new Map(this.#matches.map(({ message, time }) => [message.partition, time]));
+    for (const message of messages.sort((one, other) => one.offset - other.offset)) {
+      const time = Math.max(message.timestamp_ms, times.get(message.partition) ?? -Infinity);
+      times.set(message.partition, time);
+      this.#matches.push({ message, time });
+    }
+    this.#matches.sort(oldestFirst);
   }
 
   /** @param {AbortSignal} signal @returns {Promise<Ranges>} */
@@ -160,14 +207,15 @@ export class Search {
 
   /** @param {AbortSignal} signal @param {() => void} onProgress */
   async #tail(signal, onProgress) {
+    const isFiltered = Boolean(this.#wanted.filter || this.#wanted.key);
     for (;;) {
       const begun = performance.now();
       try {
         await this.#join(signal);
         const found = await this.#step({ next: this.#left, max: TAIL, follow: true }, signal);
         this.messages = [...found.messages.sort(newestFirst), ...this.messages].slice(0, TAIL);
-        this.#left = found.next;
-        if (!this.#wanted.filter) this.#keepUp(found.next);
+        this.#left = { ...this.#left, ...found.next };
+        if (!isFiltered) this.#keepUp(found.next);
         this.remaining = length(found.next);
         this.trouble = undefined;
       } catch (error) {
@@ -175,7 +223,7 @@ export class Search {
         this.trouble = error;
       }
       onProgress();
-      if (this.trouble || !this.#wanted.filter || !this.remaining || this.unavailable.size)
+      if (this.trouble || !isFiltered || !this.remaining || this.unavailable.size)
         await rest(restAfter(performance.now() - begun, TAIL_REST_MS), signal);
       await visible();
     }

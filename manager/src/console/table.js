@@ -1,10 +1,10 @@
 // A table that can be sorted, and that shows one page of its rows, however many there are.
 
-import { number } from "./format.js";
+import { number, sentence } from "./format.js";
 import { make, show, write } from "./page.js";
 import { button, hint } from "./widgets.js";
 
-const PAGE_ROWS = 50;
+export const PAGE_ROWS = 50;
 const NAMES = new Intl.Collator("en", { numeric: true });
 
 /**
@@ -41,7 +41,8 @@ export class Table {
   #key;
   #heads;
   #body = make("tbody");
-  #empty = hint("Loading\u2026");
+  #empty = hint("");
+  #gap = make("p", { className: "warning gap", role: "status" });
   #place = make("span", { role: "status" });
   #previous = button("Previous", () => this.#turn(-1));
   #next = button("Next", () => this.#turn(1));
@@ -57,15 +58,27 @@ export class Table {
     });
     const table = make("table", { ariaLabel: label }, make("thead", {}, make("tr", {}, ...this.#heads)), this.#body);
     const scroller = make("div", { className: "scroller" }, table);
-    this.element = make("div", { className: "table loading" }, scroller, this.#empty, this.#pager);
+    this.element = make("div", { className: "table" }, this.#gap, scroller, this.#empty, this.#pager);
+    this.clear();
   }
 
-  /** @param {Row[]} rows @param {string} empty What to say if there is none. */
-  update(rows, empty) {
+  /**
+   * @param {Row[]} rows
+   * @param {string} empty What to say if it is known that there is no row.
+   * @param {unknown} [gap] Why rows or figures may be missing, as a text or an error.
+   */
+  update(rows, empty, gap) {
     this.#rows = rows;
-    write(this.#empty, rows.length ? "" : empty);
+    write(this.#empty, rows.length || gap ? "" : empty);
+    write(this.#gap, gap ? `This list may be incomplete. ${sentence(gap)}` : "");
     this.element.classList.remove("loading");
     this.#draw();
+  }
+
+  /** Shows no rows until the next update. */
+  clear() {
+    this.update([], "Loading\u2026");
+    this.element.classList.add("loading");
   }
 
   /** @param {Column<Row>} column */
@@ -116,5 +129,9 @@ export class Table {
 /** @param {Element} cell @param {Node | string} content */
 function fill(cell, content) {
   const node = typeof content === "string" ? new Text(content) : content;
-  if (!node.isEqualNode(cell.firstChild)) cell.replaceChildren(node);
+  if (!node.isEqualNode(cell.firstChild)) return cell.replaceChildren(node);
+
+  // The buttons stay, so that they keep the focus. But equal buttons can belong to another job, so the actions change.
+  const fresh = make("div", {}, node).querySelectorAll("button");
+  cell.querySelectorAll("button").forEach((shown, at) => (shown.onclick = fresh[at].onclick));
 }

@@ -5,17 +5,20 @@ import { data, offsetsInterval, path, poll } from "./api.js";
 import { Chart } from "./chart.js";
 import { configsTab, readable } from "./configs.js";
 import { consumersTab } from "./consumers.js";
-import { openDialog, warning } from "./dialog.js";
+import { openDialog, typedName, warning } from "./dialog.js";
 import { number, rate, size, total } from "./format.js";
+import { subject } from "./freshness.js";
+import { leaderWarnings } from "./gaps.js";
 import { heldBack, stallWarning, transactionsHref } from "./held.js";
 import { linkBanner } from "./link.js";
-import { count, make } from "./page.js";
+import { count, make, show, write } from "./page.js";
+import { deleteQueue } from "./queue-actions.js";
 import { recordsTab } from "./records.js";
 import { sendRecord } from "./send.js";
 import { numeric, Table } from "./table.js";
 import { tabs } from "./tabs.js";
 import { PAST_MS, Throughput } from "./throughput.js";
-import { badge, bar, button, field, figures, heading, input, subject, summary } from "./widgets.js";
+import { badge, bar, button, field, figures, heading, input, summary } from "./widgets.js";
 
 /** @import { Config } from "./configs.js" */
 /** @import { Link } from "./link.js" */
@@ -33,7 +36,14 @@ import { badge, bar, button, field, figures, heading, input, subject, summary } 
  * @property {number | null} bytes
  */
 
-/** @typedef {{name: string, partitions: Partition[], configs: Config[] | null, link?: Link}} Topic */
+/**
+ * @typedef {object} Topic
+ * @property {string} name
+ * @property {Partition[]} partitions
+ * @property {Config[] | null} configs
+ * @property {Link} [link]
+ * @property {boolean} [is_queue]
+ */
 
 /** @param {Partition} partition */
 const records = ({ start, end }) => (start === null || end === null ? null : end - start);
@@ -55,15 +65,20 @@ export function topicPage(signal, name) {
     { name: "configs", title: "Configs", open: () => configsTab("topic", name, reload) },
   ];
   const views = tabs(signal, all);
+  const queue = make("a", { href: href("queues", name), className: "name" }, "Open the queue");
+  const remove = button("", () => (topic.is_queue ? deleteQueue(name) : deleteTopic(topic)), { className: "danger" });
   const actions = [
+    queue,
     button("Send a record", () => sendRecord(topic, () => sent.dispatchEvent(new Event("sent"))), {
       className: "primary",
     }),
-    button("Delete topic", () => deleteTopic(topic), { className: "danger" }),
+    remove,
   ];
   const stall = stallWarning(signal, name);
   const link = linkBanner();
-  const page = subject(actions, summary(facts.element, chart.element), views.element);
+  const gaps = make("div", { className: "warnings" });
+  const banners = make("div", { className: "warnings" }, link.element, stall.element, gaps);
+  const page = subject(actions, banners, summary(facts.element, chart.element), views.element);
   const reload = poll(
     signal,
     () => offsetsInterval(topic?.partitions),
@@ -71,6 +86,9 @@ export function topicPage(signal, name) {
     async () => {
       topic = await data(path`/topics/${name}`, { signal });
       page.reveal();
+      queue.hidden = !topic.is_queue;
+      write(remove, topic.is_queue ? "Delete queue" : "Delete topic");
+      show(gaps, leaderWarnings(topic.partitions.filter(({ end }) => end === null)), { create: warning });
       facts.update(figuresOf(topic));
       throughput.add(topic.partitions);
       views.update(topic);
@@ -78,7 +96,7 @@ export function topicPage(signal, name) {
       await stall.update(topic.partitions);
     },
   );
-  return [heading(name, ...actions), link.element, stall.element, ...page.content];
+  return [heading(name, ...actions), ...page.content];
 }
 
 /** @param {Topic} topic */
@@ -157,17 +175,17 @@ function addPartitions({ name, partitions }, reload) {
 /** @param {Topic} topic */
 function deleteTopic({ name, partitions }) {
   const held = total(partitions.map(records));
-  const typed = input("name", { required: true });
+  const typed = typedName("topic", name);
   openDialog({
     title: `Delete topic ${name}?`,
     content: [
       warning(`This deletes ${held === null ? "all its records" : count(held, "record")}. It cannot be undone.`),
-      field("Type the topic's name to confirm", typed),
+      typed.element,
     ],
     action: "Delete topic",
     destroys: true,
     async submit() {
-      if (typed.value.trim() !== name) throw new Error(`type ${name} to delete this topic`);
+      typed.check();
       await data(path`/topics/${name}`, { method: "DELETE" });
       location.hash = href("topics");
       return `Topic ${name} was deleted.`;

@@ -1,11 +1,13 @@
 // The list of topics, and the dialog that creates one.
 
 import { href } from "./address.js";
-import { data, poll, request } from "./api.js";
+import { data, poll, request, whoAmI } from "./api.js";
 import { demandUnit, meanings } from "./configs.js";
 import { openDialog } from "./dialog.js";
 import { contains, number, rate, size } from "./format.js";
+import { freshness } from "./freshness.js";
 import { listTopics } from "./rates.js";
+import { replicasField } from "./replicas.js";
 import { numeric, Table } from "./table.js";
 import {
   badge,
@@ -16,7 +18,6 @@ import {
   heading,
   input,
   link,
-  notice,
   pairs,
   row,
   select,
@@ -34,19 +35,22 @@ const cleanup = (/** @type {Listed} */ { cleanup_policy }) => cleanup_policy?.re
 export function topicsPage(signal) {
   /** @type {Listed[] | undefined} */
   let topics;
-  /** @type {Disk[]} */
-  let disks = [];
-  /** The partitions that lack a leader or a replica, by topic. @type {Map<string, number>} */
-  let incomplete = new Map();
+  /** Missing unless every broker has reported its disk. @type {Disk[] | undefined} */
+  let disks;
+  /** The partitions that lack a leader or a replica, by topic. @type {Map<string, {leader: number | null}[]>} */
+  let troubled = new Map();
   let brokerCount = 0;
 
   const bytes = (/** @type {Listed} */ { name }) =>
-    disks.length
-      ? disks.reduce((sum, disk) => sum + (Object.hasOwn(disk.topics, name) ? disk.topics[name] : 0), 0)
-      : null;
+    disks?.reduce((sum, disk) => sum + (Object.hasOwn(disk.topics, name) ? disk.topics[name] : 0), 0);
   /** @param {Listed} topic */
-  function health({ name, replicas }) {
-    if (incomplete.has(name)) return badge(`${number(incomplete.get(name))} under-replicated`, "warn");
+  function health({ name, replicas, records }) {
+    const partitions = troubled.get(name) ?? [];
+    const offline = partitions.filter(({ leader }) => leader === null).length;
+
+    if (offline) return badge(`${number(offline)} without a leader`, "bad");
+    if (records === null) return badge("a leader does not respond", "bad");
+    if (partitions.length) return badge(`${number(partitions.length)} under-replicated`, "warn");
     return replicas === 1 && brokerCount > 1 ? badge("one replica", "warn") : "";
   }
   /** @type {Table<Listed>} */
@@ -61,7 +65,7 @@ export function topicsPage(signal) {
     numeric("On all disks", bytes, size, "minor"),
   ]);
   const box = finder("Find topics", draw);
-  const problem = notice();
+  const problem = freshness();
 
   function draw() {
     if (!topics) return;
@@ -72,12 +76,20 @@ export function topicsPage(signal) {
     );
   }
 
+  async function loadCluster() {
+    if (!(await whoAmI(signal)).sees_cluster) return;
+
+    const [{ brokers }, status] = await Promise.all([data("/brokers", { signal }), request("/v1/status", { signal })]);
+    brokerCount = status.brokers.length;
+    disks = brokers.length >= brokerCount ? brokers : undefined;
+    troubled = new Map();
+    for (const it of status.partitions) troubled.set(it.topic, [...(troubled.get(it.topic) ?? []), it]);
+  }
+
   poll(signal, INTERVAL_MS, problem.report, async () => {
     topics = await listTopics(signal);
     draw();
-    const [{ brokers }, status] = await Promise.all([data("/brokers", { signal }), request("/v1/status", { signal })]);
-    [disks, incomplete, brokerCount] = [brokers, new Map(), status.brokers.length];
-    for (const { topic } of status.partitions) incomplete.set(topic, (incomplete.get(topic) ?? 0) + 1);
+    await loadCluster();
     draw();
   });
   const create = button("Create topic", createTopic, { className: "primary" });
@@ -87,7 +99,7 @@ export function topicsPage(signal) {
 function createTopic() {
   const name = input("name", { required: true });
   const partitions = input("partitions", { type: "number", min: "1", placeholder: "default" });
-  const replicas = input("replicas", { type: "number", min: "1", placeholder: "default" });
+  const replicas = replicasField();
   const retention = input("retention", { placeholder: "default" });
   const cleanup = select("cleanup", [
     ["", "default"],
@@ -100,7 +112,8 @@ function createTopic() {
     title: "Create a topic",
     content: [
       field("Name", name),
-      row(field("Partitions", partitions), field("Replicas", replicas)),
+      row(field("Partitions", partitions), replicas.element),
+      replicas.warning,
       row(field("Retention", retention, "Such as 12h, 7d or 6mo; -1 for no limit"), field("Cleanup policy", cleanup)),
       field("Other configs", others, "One NAME=VALUE per line"),
     ],
@@ -110,7 +123,7 @@ function createTopic() {
       const json = {
         name: name.value.trim(),
         partitions: partitions.valueAsNumber || undefined,
-        replicas: replicas.valueAsNumber || undefined,
+        replicas: replicas.value(),
         configs: Object.fromEntries([...chosen.filter(([, value]) => value), ...pairs(others.value)]),
       };
       for (const [config, value] of Object.entries(json.configs)) demandUnit(config, value);

@@ -20,8 +20,9 @@ export function followTraffic() {
     const topics = await listTopics();
     const known = topics.filter((topic) => topic.rate !== null);
     find("traffic").hidden = !topics.length;
+    const least = known.length && known.length < topics.length ? "\u2265\u00a0" : "";
     facts.update({
-      Throughput: rate(known.length ? total(known.map((topic) => topic.rate)) : null),
+      Throughput: least + rate(known.length ? total(known.map((topic) => topic.rate)) : null),
       Records: number(total(topics.map(({ records }) => records))),
       Topics: number(topics.length),
     });

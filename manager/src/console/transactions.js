@@ -3,9 +3,10 @@
 import { data, path, poll } from "./api.js";
 import { openDialog, warning } from "./dialog.js";
 import { contains, duration, printable } from "./format.js";
+import { freshness } from "./freshness.js";
 import { make } from "./page.js";
 import { numeric, Table } from "./table.js";
-import { badge, button, card, finder, heading, hint, links, notice } from "./widgets.js";
+import { badge, button, card, finder, heading, hint, links } from "./widgets.js";
 
 /**
  * @typedef {object} Transaction
@@ -34,34 +35,34 @@ export function transactionsPage(signal) {
     numeric("Timeout", ({ timeout_ms }) => timeout_ms, duration, "minor"),
     { title: "", cell: abortButton },
   ]);
-  /** The button outlives a transaction if the id's next one has begun. @param {Transaction} transaction */
-  function abortButton({ id, state }) {
-    const abortCurrent = () => open?.filter((it) => it.id === id).forEach((it) => abort(it, reload));
-    return state === "Ongoing" ? button("Abort", abortCurrent, { className: "danger" }) : "";
+  /** @param {Transaction} transaction */
+  function abortButton(transaction) {
+    if (transaction.state !== "Ongoing") return "";
+    return button("Abort", () => abort(transaction, reload), { className: "danger" });
   }
   const box = finder("Find transactions", draw);
-  const problem = notice();
-  const partial = hint("Some transactions may be missing: a broker does not respond, or has more than 200 open.");
-  partial.hidden = true;
+  const problem = freshness();
+  let gap = "";
 
   function draw() {
     if (!open) return;
     const found = open.filter(({ id, topics }) =>
       [id, ...Object.keys(topics)].some((name) => contains(name, box.value)),
     );
-    table.update(found, open.length ? "No transactions match your search." : "No transaction is open.");
+    const empty = open.length ? "No transactions match your search." : "No transaction is open that you may see.";
+    table.update(found, empty, gap);
   }
 
   const reload = poll(signal, INTERVAL_MS, problem.report, async () => {
     const found = await data("/transactions", { signal });
     open = found.transactions;
-    partial.hidden = found.complete;
+    gap = found.complete ? "" : "a coordinator does not respond, or has more than 200 open transactions";
     draw();
   });
   const why = hint(
     "In each partition, a read_committed consumer cannot read past the first record of an open transaction.",
   );
-  return [heading("Open transactions", box), problem.element, card(table.element, partial), why];
+  return [heading("Open transactions", box), problem.element, card(table.element), why];
 }
 
 /** @param {Transaction} transaction @param {() => void} reload */

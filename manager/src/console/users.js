@@ -4,9 +4,10 @@ import { href } from "./address.js";
 import { data, path, poll } from "./api.js";
 import { openDialog, warning } from "./dialog.js";
 import { contains, printable } from "./format.js";
+import { freshness } from "./freshness.js";
 import { make } from "./page.js";
 import { Table } from "./table.js";
-import { badge, button, card, field, finder, heading, input, notice } from "./widgets.js";
+import { badge, button, card, field, finder, heading, input } from "./widgets.js";
 
 /** @typedef {{name: string, has_password: boolean, is_superuser: boolean}} User */
 
@@ -50,7 +51,7 @@ export function usersPage(signal) {
     { title: "", cell: controls, className: "controls" },
   ]);
   const box = finder("Find users", draw);
-  const [problem, isOpen] = [notice(), openClusterWarning()];
+  const [problem, isOpen] = [freshness(), openClusterWarning()];
 
   function draw() {
     if (!users) return;
@@ -88,6 +89,10 @@ function setPassword(user, taken, reload) {
     action: user ? "Set password" : "Create",
     async submit() {
       const who = user || name.value.trim().replace(/^User:/i, "");
+      if (!who) throw new Error("a user's name must contain more than spaces");
+      if (!user && who.includes(":")) {
+        throw new Error("a name with a colon cannot log in to the console or over HTTP: choose a name without a colon");
+      }
       if (taken.some((other) => other.name === who && other.has_password))
         throw new Error(`user '${who}' already exists`);
       if (password.value !== again.value) throw new Error("the passwords do not match");

@@ -1,7 +1,6 @@
 // The small parts of which pages consist.
 
 import { address, href, remember } from "./address.js";
-import { Failure } from "./api.js";
 import { number, printable, sentence } from "./format.js";
 import { make, show, write } from "./page.js";
 
@@ -69,38 +68,31 @@ export const field = (label, control, help) =>
 export const row = (...fields) => make("div", { className: "fields" }, ...fields);
 
 /** A search box whose text is part of the page's address. @param {string} label @param {() => void} onInput */
-export function finder(label, onInput) {
-  const value = address().query.get("q") ?? "";
-  const box = input("q", { type: "search", placeholder: label, ariaLabel: label, value });
+export function finder(label, onInput, name = "q") {
+  const value = address().query.get(name) ?? "";
+  const box = input(name, { type: "search", placeholder: label, ariaLabel: label, value });
   box.addEventListener("input", () => {
-    remember({ q: box.value });
+    remember({ [name]: box.value });
     onInput();
   });
   return box;
 }
 
-/** The place where a page says what has failed. */
+/**
+ * A choice that is part of the page's address. The first choice is the default.
+ * @param {string} name @param {string} label @param {[value: string, text: string][]} choices
+ */
+export function chooser(name, label, choices) {
+  const box = Object.assign(select(name, choices), { ariaLabel: label, value: address().query.get(name) ?? "" });
+  box.selectedIndex = Math.max(0, box.selectedIndex);
+  box.addEventListener("change", () => remember({ [name]: box.selectedIndex ? box.value : "" }));
+  return box;
+}
+
+/** The place where a dialog or a search says what has failed. */
 export function notice() {
   const element = make("p", { className: "notice", role: "alert" });
   return { element, report: (/** @type {unknown} */ error = "") => write(element, error ? sentence(error) : "") };
-}
-
-/**
- * The content and the actions of the page of one topic, group or broker. They are hidden until it is known to exist.
- * @param {HTMLElement[]} actions @param {HTMLElement[]} cards
- */
-export function subject(actions, ...cards) {
-  const problem = notice();
-  const loading = hint("Loading\u2026");
-  const hide = (/** @type {boolean} */ isHidden) => [...actions, ...cards].forEach((part) => (part.hidden = isHidden));
-  /** @param {unknown} [error] */
-  function report(error) {
-    problem.report(error);
-    loading.remove();
-    if (error instanceof Failure && [403, 404].includes(error.status)) hide(true);
-  }
-  hide(true);
-  return { content: [problem.element, loading, ...cards], report, reveal: () => hide(false) };
 }
 
 /** A row of large numbers. */

@@ -104,6 +104,9 @@ BROKER = [
     # Jobs
     Sample("GET /queues", Right.LOGIN, hides=QUEUE),
     Sample("POST /queues", WORKER, body={"name": "new"}),
+    Sample("GET /queues/{queue}", WORKER),
+    Sample("DELETE /queues/{queue}", WORKER),
+    Sample("DELETE /queues/{queue}", WORKER, "dry_run=true"),
     Sample("POST /leases", WORKER, f"queues={QUEUE}"),
     Sample("POST /topics/{topic}/leases", WORKER, CONSUMER),
     Sample("POST /topics/{topic}/acks", WORKER, CONSUMER, body={"accept": []}),
@@ -149,8 +152,13 @@ MANAGER = [
     # Only `flotilla dev` serves these two.
     Sample("GET /v1/dev", Right.NONE, status=404),
     Sample("POST /v1/dev/nodes/{id}/{action}", Right.NONE, status=404),
+    # Users. The entrance "relay" tests the requests that a manager passes on.
+    Sample("GET /", Right.LOGIN),
+    Sample("GET /v1/me", Right.LOGIN),
+    Sample("GET /v1/data/{path}", Right.LOGIN, hides=QUEUE),
+    Sample("POST /v1/data/{path}", Right.TOPICS, body={"name": "new"}),
+    *(Sample(f"{method} /v1/data/{{path}}", Right.LOGIN) for method in ("PUT", "PATCH", "DELETE")),
     # Readers
-    Sample("GET /", Right.DESCRIBE_CLUSTER),
     Sample("GET /cluster", Right.DESCRIBE_CLUSTER),
     Sample("GET /v1/status", Right.DESCRIBE_CLUSTER),
     Sample("GET /v1/brokers", Right.DESCRIBE_CLUSTER),
@@ -163,10 +171,6 @@ MANAGER = [
     Sample("GET /v1/groups", Right.DESCRIBE_CLUSTER, hides=QUEUE),
     Sample("GET /v1/rebalance", Right.DESCRIBE_CLUSTER),
     Sample("GET /v1/configs", Right.DESCRIBE_CLUSTER),
-    *(
-        Sample(f"{method} /v1/data/{{path}}", Right.DESCRIBE_CLUSTER)
-        for method in ("GET", "POST", "PUT", "PATCH", "DELETE")
-    ),
     # Operators
     Sample("PUT /v1/brokers/{id}/demotion", Right.ALTER_CLUSTER),
     Sample("DELETE /v1/brokers/{id}/demotion", Right.ALTER_CLUSTER),

@@ -29,7 +29,6 @@ from .route_samples import (
     sqs_actions,
 )
 
-# The relay admits only users who may describe the cluster. All users but the first two thus reach the broker's checks.
 READER = Right.LOGIN | Right.DESCRIBE_CLUSTER
 USERS = {
     None: Right.NONE,
@@ -67,7 +66,7 @@ ENTRANCES = {
     "broker": Entrance(BROKER, "http"),
     "manager": Entrance(MANAGER, "manager-http"),
     # The relay has no path for the broker's index.
-    "relay": Entrance([it for it in BROKER if it.target != "/"], "manager-http", "/v1/data", Right.DESCRIBE_CLUSTER),
+    "relay": Entrance([it for it in BROKER if it.target != "/"], "manager-http", "/v1/data", Right.LOGIN),
 }
 
 

@@ -51,6 +51,7 @@ class Scenario:
         self.command("clients", "--json", filled=".clients[]")
         self.request("GET /v1/clients", filled=".clients[]")
         self.request("GET /openapi.yaml")
+        self.request("GET /v1/me")
         self.request("GET /v1/logout", status=401)
         self.request("GET /v1/topics?contains=INE", filled=".topics[]")
         self.request("GET /v1/topics?limit=0", case="invalid", status=400)
