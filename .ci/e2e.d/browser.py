@@ -1,4 +1,4 @@
-"""A headless Chromium, driven over the WebDriver protocol."""
+"""A headless Chromium or Firefox, driven over the WebDriver protocol."""
 
 import base64
 import json
@@ -7,6 +7,7 @@ import tempfile
 import urllib.error
 import urllib.request
 
+from stage import target_directory
 from until import until
 
 FLAGS = (
@@ -39,13 +40,25 @@ class Browser:
         self.sockets = tempfile.TemporaryDirectory(prefix="browser-", ignore_cleanup_errors=True)
         environment = {"TMPDIR": self.sockets.name}
         stage.process(name, ["chromedriver", f"--port={port}"], env=environment).start()
-        until("chromedriver is ready", lambda: self._call("GET", "/status")["ready"], 30, ignoring=OSError)
         flags = [*FLAGS, f"--window-size={width},{height}", f"--user-data-dir={profile}", *flags]
         if os.geteuid() == 0:
             flags.append("--no-sandbox")
-        wanted = {"goog:chromeOptions": {"args": flags}, "goog:loggingPrefs": {"browser": "ALL"}}
-        session = self._call("POST", "/session", {"capabilities": {"alwaysMatch": wanted}})
+        self._begin_session({"goog:chromeOptions": {"args": flags}, "goog:loggingPrefs": {"browser": "ALL"}})
+
+    def _begin_session(self, capabilities):
+        until("the browser's driver is ready", lambda: self._call("GET", "/status")["ready"], 30, ignoring=OSError)
+        session = self._call("POST", "/session", {"capabilities": {"alwaysMatch": capabilities}})
         self.url += f"/session/{session['sessionId']}"
+
+    def tab(self):
+        """The tab in which the commands act."""
+        return self._call("GET", "/window")
+
+    def new_tab(self):
+        return self._call("POST", "/window/new", {"type": "tab"})["handle"]
+
+    def switch_to(self, tab):
+        self._call("POST", "/window", {"handle": tab})
 
     def open(self, url):
         self._call("POST", "/url", {"url": url})
@@ -69,8 +82,9 @@ class Browser:
         self._call("POST", f"/element/{self._element(selector)}/value", {"text": KEYS[key]})
 
     def texts(self, selector):
-        """The texts of all elements."""
-        return self.run("return [...document.querySelectorAll(arguments[0])].map((it) => it.textContent)", selector)
+        """The texts of all elements. Firefox returns nothing from a page that is being left."""
+        script = "return [...document.querySelectorAll(arguments[0])].map((it) => it.textContent)"
+        return self.run(script, selector) or []
 
     def click_text(self, selector, text):
         """Clicks on the first visible element that has this text."""
@@ -109,9 +123,26 @@ class Browser:
 
     def _call(self, method, path, body=None):
         data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(self.url + path, data, method=method)
+        request = urllib.request.Request(self.url + path, data, {"Content-Type": "application/json"}, method=method)
         try:
             with urllib.request.urlopen(request, timeout=60) as answer:
                 return json.load(answer)["value"]
         except urllib.error.HTTPError as error:
             raise ScriptFailed(json.load(error)["value"]["message"][:500]) from None
+
+
+class Firefox(Browser):
+    """Accepts any certificate. It lacks `emulate`, `devtools` and `complaints`."""
+
+    def __init__(self, stage):
+        port = stage.port()
+        self.url = f"http://127.0.0.1:{port}"
+        driver = target_directory() / "e2e/geckodriver/bin/geckodriver"
+        ports = [f"--port={port}", f"--marionette-port={stage.port()}", f"--websocket-port={stage.port()}"]
+        stage.process(f"firefox-{port}", [driver, *ports, f"--profile-root={stage.dir}"]).start()
+
+        # Firefox calls its maker's servers by itself. Only loopback addresses bypass this proxy, which does not exist.
+        nowhere = f"127.0.0.1:{stage.port()}"
+        proxy = {"proxyType": "manual", "httpProxy": nowhere, "sslProxy": nowhere}
+        options = {"args": ["-headless"], "prefs": {"network.proxy.failover_direct": False}}
+        self._begin_session({"acceptInsecureCerts": True, "proxy": proxy, "moz:firefoxOptions": options})

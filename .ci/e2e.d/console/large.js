@@ -38,6 +38,7 @@ const ANSWERS = {
   "/v1/data/groups": () => ({
     groups: many(600, (at) => ({ group: `group-${at}`, state: "Stable", members: 1, lag: at, topics: { wide: at } })),
     complete: false,
+    cause: "broker 1 has too many groups to list",
   }),
   "/v1/data/groups/group-0": () => ({
     state: "Stable",

@@ -11,6 +11,8 @@ WITHIN = 60
 # It would be an element, and load a file, if a page took it for HTML.
 MARKUP = "<img src=x onerror=alert(1)>"
 
+SUBMIT = "dialog form:not([aria-busy]) .actions > :enabled:not([type=button], :has(+ :enabled))"
+
 
 class Visitor:
     def __init__(self, browser, report, url):
@@ -61,13 +63,19 @@ class Visitor:
             self._when_there(f"the field {name}", lambda name=name, value=value: self._set(form, name, value))
 
     def submit(self, **fields):
+        """Fills the dialog in, and makes its change. If the change needs a preview first, asks for that instead."""
         self.fill("dialog", **fields)
-        self.browser.click("dialog [type=submit]")
+        self._when_there("a button that submits", lambda: self.browser.click(SUBMIT))
 
     def completes(self, what, said, **fields):
         """Submits the dialog, which must close and say what it has done."""
         self.submit(**fields)
-        self.sees(what, lambda: self.browser.texts("dialog .notice") or said in self.browser.text("#toast"))
+
+        def look():
+            toast = self.browser.text("#toast")
+            return self.browser.texts("dialog .notice") or said in toast or toast
+
+        self.sees(what, look)
 
     def is_refused(self, what, why, **fields):
         self.submit(**fields)
@@ -89,6 +97,13 @@ class Visitor:
         """The values of the records that are listed."""
         return self.browser.texts(".records summary .value")
 
+    def jobs(self):
+        """The ids of the jobs that are listed."""
+        return [text.removeprefix("job ") for text in self.browser.texts("#page .job-id")]
+
+    def visible_text(self, selector="body"):
+        return self.browser.run("return document.querySelector(arguments[0]).innerText", selector)
+
     def check_no_markup(self, where):
         self.report.check(f"markup stays text in {where}", self.browser.count("body img:not(header > img)") == 0)
 
@@ -99,6 +114,10 @@ class Visitor:
 
     def _set(self, form, name, value):
         selector = f"{form} [name='{name}']"
+        # A dialog may still be loading its fields.
+        if not self.browser.count(selector):
+            raise ScriptFailed(f"there is no {selector}")
+
         if value is True:
             self.browser.click(selector)
         elif self.browser.count(f"{form} select[name='{name}']"):

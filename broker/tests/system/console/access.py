@@ -41,7 +41,7 @@ def play(stage, browser, report):
     ann.visit("#/topics/shop-orders")
     ann.reads("that an ACL is gone", ".notice", REFUSED)
     ann.click("Log out")
-    ann.sees("nothing after a logout", lambda: (ann.address(), browser.count("#page h2, #user:not(:empty)")), ("", 0))
+    ann.reads("that it has logged out", "#login", "You are not logged in")
     Visitor(browser, report, f"https://localhost:{port}").visit("#/topics")
     report.check("the browser has forgotten the password", browser.count("#sections") == 0)
 

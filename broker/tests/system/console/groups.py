@@ -124,7 +124,7 @@ def _transaction(visitor, bootstrap):
     producer.flush(WITHIN)
     visitor.visit(f"#/topics/{TOPIC}/records?filter=undecided")
     visitor.reads("that a search misses records", ".progress", "No committed records. 1 record is held back by an")
-    visitor.reads("for which transaction", "#page > .warning", f"1 record is held back by transaction {MARKUP}, open")
+    visitor.reads("for which transaction", ".warnings .warning", f"1 record is held back by transaction {MARKUP}, open")
     visitor.check_no_markup("that warning")
     visitor.click("Partitions")
     visitor.sees("in which partition", lambda: visitor.column(6), ["1", "0"])

@@ -30,7 +30,7 @@ def play(visitor):
     visitor.fill("#page", q="l-1999")
     visitor.sees("a topic of the last page", lambda: visitor.column(0), ["small-1999"])
     visitor.click("Groups")
-    visitor.reads("that groups may be missing", ".hint:not([hidden])", "may be missing")
+    visitor.reads("that groups may be missing", ".gap", "may be incomplete. Broker 1 has too many groups")
     check_small("the list of groups")
 
     browser.run("location.hash = '#/topics/wide'")

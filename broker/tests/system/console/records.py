@@ -124,9 +124,9 @@ def _order(visitor, fill):
     visitor.sees("the records from a time", visitor.values, names[127:])
     visitor.visit("#/topics/numbered/records?from=oldest")
     visitor.click("Show more")
-    visitor.sees("a second page from the start", lambda: len(visitor.values()), 100)
+    visitor.sees("a second page from the start", visitor.values, names[:100])
     visitor.click("Show more")
-    visitor.sees("each record once", lambda: sorted(visitor.values()), names)
+    visitor.sees("each record once", visitor.values, names)
 
 
 def _send_and_tail(visitor, api, fill):

@@ -99,7 +99,7 @@ def _warnings(visitor: Visitor, node: Node) -> None:
     visitor.sees("that the remedy ends the stall", lambda: visitor.browser.text(".warnings"), "")
 
     visitor.visit("#/groups/billing")
-    visitor.reads("how to end a pause", ".warnings", "flotilla queue resume billing")
+    visitor.reads("how to end a pause", ".warnings", "To continue, choose Resume.")
     node.run("queue", "resume", "billing")
     visitor.sees("that the pause has ended", lambda: visitor.browser.text(".warnings"), "")
 
@@ -155,7 +155,7 @@ def _running_jobs(visitor: Visitor, node: Node) -> None:
 
     visitor.visit("#/queues/videos/jobs")
     visitor.reads("when the lock ends", ".reason", "lock ends in")
-    visitor.click("Retry", ".jobs button")
+    visitor.click("End lock")
     visitor.completes("that the running job is due", "Job 0:0 is due now.")
     assert [*map(_listed(node, "videos").get, ("waiting", "running"))] == [1, 0]
 
@@ -174,7 +174,7 @@ def _controls(visitor: Visitor, node: Node) -> None:
     visitor.click("reports", "#page td a")
     visitor.sees("that a queue opens on its jobs", lambda: visitor.browser.texts(".job-id"), ["job 0:1", "job 0:2"])
     visitor.reads("why a job waits", ".reason", f"KeyError: {MARKUP}")
-    assert visitor.browser.texts(".heading button.danger:not([hidden])") == ["Purge"]
+    assert visitor.browser.texts(".heading button.danger:not([hidden])") == ["Purge", "Delete queue"]
 
     visitor.click("Run now")
     visitor.completes("that one job is due", "Job 0:1 is due now.")

@@ -44,3 +44,25 @@ def test_the_console_manages_sqs_queues(stage, start_node, report):
     assert receive(sqs, mail)[0]["Body"] == "b"
     assert counts(sqs, letters) == (0, 0, 0)
     visitor.check_no_complaints()
+
+
+def test_a_dead_letter_queue_says_whose_jobs_it_purges_and_redrives(stage, start_node, report):
+    node = start_node(default_ports=True)
+    sqs = client(node)
+    letters = create(sqs, "mail-dlq")
+    mail = create(sqs, "mail", "mail-dlq")
+    send(sqs, mail, "a", "b")
+    fail(sqs, mail, 2)
+    until("the dead letters arrive", lambda: counts(sqs, letters) == (2, 0, 0), WITHIN)
+
+    visitor = Visitor(Browser(stage), report, node.url("manager-http"))
+    visitor.visit("#/queues/mail-dlq")
+    visitor.click("Purge")
+    visitor.reads("what a purge removes", "dialog .warning", "now 2 jobs. These jobs are the failed jobs of mail,")
+    assert "are kept" not in visitor.browser.text("dialog")
+    visitor.click("Keep the jobs")
+
+    visitor.click("Redrive")
+    visitor.reads("where a redrive sends the jobs", "dialog .warning", "the failed jobs of mail back")
+    visitor.completes("that the jobs are redriven", "Redrove 2 jobs.")
+    assert [counts(sqs, url) for url in (mail, letters)] == [(2, 0, 0), (0, 0, 0)]
