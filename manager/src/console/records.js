@@ -1,6 +1,7 @@
 // The tab that browses, filters and tails the records of a topic.
 
 import { address, remember } from "./address.js";
+import { AFTER_DENIAL_MS, hasStatus, rest } from "./api.js";
 import { moment, number, printable, runs, sentence } from "./format.js";
 import { waiting } from "./held.js";
 import { count, make, show, write } from "./page.js";
@@ -183,6 +184,7 @@ export function recordsTab(signal, { name, partitions }, sent) {
       if (ending.aborted) return;
       state = "failed";
       problem.report(error);
+      if (hasStatus(error, 403)) rest(AFTER_DENIAL_MS, ending).then(() => ending.aborted || run());
     }
     draw();
   }

@@ -78,7 +78,7 @@ impl ClusterBackend {
     }
 
     /// The queue whose jobs a topic stores. Kafka has no delivery delay, so no topic of a Kafka program counts. Nor
-    /// does a copy that a link or a restore still writes.
+    /// does a copy that a link or a restore still writes, or a queue whose group has no configs to leave behind.
     fn queue_of(&self, topic: &TopicRef) -> Option<String> {
         let metadata = self.metadata();
         let topic = match topic {
@@ -89,7 +89,8 @@ impl ClusterBackend {
         let configs = metadata.topic_configs(topic);
         let is_for_jobs = configs.delivery_delay().is_some() && configs.link_source().is_none();
         let group = metadata.share_group(topic.name.as_str())?;
-        (is_for_jobs && group.reads(topic.id)).then(|| group.name.clone())
+        let has_configs = metadata.group_settings(&group.name).is_some();
+        (is_for_jobs && has_configs && group.reads(topic.id)).then(|| group.name.clone())
     }
 
     /// `None` if the topic does not exist, or has no backup.

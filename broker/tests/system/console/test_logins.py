@@ -86,9 +86,13 @@ def test_a_page_follows_the_acls_of_its_user(stage, report, nodes):
 
     ann.visit("#/topics/hr-salaries")
     ann.reads("a refusal", ".notice", "Not authorized")
+    nodes.run("acl", "allow", "ann", "describe", "--topic", "hr-salaries")
+    ann.reads("the topic without its records", ".panel .notice", "allows read on the topic")
     nodes.run("acl", "allow", "ann", "read", "--topic", "hr-salaries")
     ann.sees("the records once an ACL allows that", ann.values, ["in hr-salaries"])
-    nodes.run("acl", "remove", "ann", "read", "--topic", "hr-salaries")
+
+    for operation in ("read", "describe"):
+        nodes.run("acl", "remove", "ann", operation, "--topic", "hr-salaries")
     ann.sees("no records after the ACL is removed", lambda: "in hr-salaries" in ann.visible_text(), False)
 
 
