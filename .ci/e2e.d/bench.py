@@ -19,6 +19,7 @@ sys.dont_write_bytecode = True
 import bench_at_scale  # noqa: E402
 import bench_bucket  # noqa: E402
 import bench_compaction  # noqa: E402
+import bench_console  # noqa: E402
 import bench_costs  # noqa: E402
 import bench_cuts  # noqa: E402
 import bench_jobs  # noqa: E402
@@ -95,7 +96,7 @@ def main():
         "--bucket", type=int, metavar="N", help="only measure backups and tiered storage, in N rounds; needs micromamba and 20 GB"
     )
     words.add_argument(
-        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --jobs or --scheduled: for the jobs; with --sqs: for the messages in flight; with --links: for the first copy; with --bucket: for the gigabytes; with --at-scale: for the partitions, the data and the volumes; with --costs: for the sizes of the nodes (default: 1)"
+        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --jobs or --scheduled: for the jobs; with --console: for the jobs and the queues; with --sqs: for the messages in flight; with --links: for the first copy; with --bucket: for the gigabytes; with --at-scale: for the partitions, the data and the volumes; with --costs: for the sizes of the nodes (default: 1)"
     )
     words.add_argument(
         "--transactions", type=int, metavar="N", help="only measure transactions, in N rounds; needs Java and Maven"
@@ -114,6 +115,7 @@ def main():
     words.add_argument(
         "--scheduled", type=int, metavar="N", help="only measure a queue with a million scheduled jobs, in N rounds; needs Go"
     )
+    words.add_argument("--console", type=int, metavar="N", help="only measure the console's pages, in N rounds")
     words.add_argument(
         "--sqs", type=int, metavar="N", help="only measure the SQS endpoint beside the HTTP API and ElasticMQ, in N rounds; needs Go, Java and Maven"
     )
@@ -182,6 +184,9 @@ def main():
     if given.topics:
         say(machine)
         return print(bench_topics.measure(given.topics, given.seconds, given.baseline))
+    if given.console:
+        say(machine)
+        sys.exit(0 if bench_console.measure(given.console, given.scale) else 1)
     if given.costs:
         say(machine)
         sys.exit(0 if bench_costs.measure(given.costs, given.scale, given.parts) else 1)

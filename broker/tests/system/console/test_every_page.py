@@ -95,7 +95,7 @@ def test_every_page_in_four_conditions(stage, report, start_nodes):
     ann.click("Log out")
     ann.reads("the logout", "#login", "not logged in")
     nodes[victim].process.kill()
-    nodes.wait_problem("leader")
+    nodes.wait_problem("no majority of replicas")
     _without_a_leader(root, pages, known_absences)
     root.check_no_complaints()
 
