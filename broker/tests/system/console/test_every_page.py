@@ -37,12 +37,12 @@ PAGES = {
     "#/acls": "topics that begin with shop-",
 }
 # These pages do not depend on the partition that loses its leader.
-UNAFFECTED = {"#/transactions", "#/brokers", "#/clients", "#/users", "#/acls"}
+UNAFFECTED = {"#/brokers", "#/clients", "#/users", "#/acls"}
 ABSENCE = re.compile(
     r"There (?:are|is) no \w+|No (?!leader|response|broker reports|further moves|moves)\w+"
     r"|(?:have|reads|reports) no (?!leader|majority|coordinator)\w+|search is complete"
 )
-CAUSE = re.compile(r"[Nn]o leader|without a leader|leader does not respond|does not report its disk")
+CAUSE = re.compile(r"[Nn]o leader|without a leader|(?:leader|coordinator) does not respond|does not report its disk")
 
 
 def _prepare(nodes):

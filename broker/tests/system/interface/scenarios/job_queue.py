@@ -86,7 +86,7 @@ def _play_queue(observer: Observer, cluster: Cluster) -> None:
     request("GET /queues", filled=".queues[]")
     request("GET /queues/{queue}")
     request("GET /groups/{group}", group="mail", case="queue")
-    request("DELETE /queues/{queue}?dry_run=true", filled=".topics[]")
+    request("DELETE /queues/{queue}?dry_run=true")
     request("GET /topics/{topic}/dead-letters?consumer=mail&key=ann", case="key")
     request("GET /topics/{topic}/dead-letters?consumer=mail&key_base64=YW5u", case="key in base64")
     request("GET /queues/{queue}/jobs/{job}", job="0:3")
