@@ -220,7 +220,7 @@ async fn an_answer_that_gets_lost_loses_no_message() {
 async fn groups_are_listed_with_the_records_that_they_have_not_read() {
     let server = Server::with_lines().await;
     server.broker.add_topic(manager_metadata::CONSUMER_OFFSETS, 2);
-    assert_eq!(server.get("/groups").await, (200, json!({ "groups": [], "complete": true })));
+    assert_eq!(server.get("/groups").await, (200, json!({ "groups": [], "complete": true, "cause": null })));
     for consumer in ["slow", "quick"] {
         server.register(consumer).await;
     }
@@ -236,11 +236,11 @@ async fn groups_are_listed_with_the_records_that_they_have_not_read() {
     };
     assert_eq!(
         server.get("/groups").await,
-        (200, json!({ "groups": [group("quick", 1), group("slow", 3)], "complete": true }))
+        (200, json!({ "groups": [group("quick", 1), group("slow", 3)], "complete": true, "cause": null }))
     );
     assert_eq!(
         server.get("/groups?contains=LO").await,
-        (200, json!({ "groups": [group("slow", 3)], "complete": true }))
+        (200, json!({ "groups": [group("slow", 3)], "complete": true, "cause": null }))
     );
 }
 
