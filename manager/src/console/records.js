@@ -184,7 +184,7 @@ export function recordsTab(signal, { name, partitions }, sent) {
       if (ending.aborted) return;
       state = "failed";
       problem.report(error);
-      if (hasStatus(error, 403)) rest(AFTER_DENIAL_MS, ending).then(() => ending.aborted || run());
+      if (hasStatus(error, 403)) rest(AFTER_DENIAL_MS, ending).then(() => (ending.aborted ? undefined : run()));
     }
     draw();
   }
