@@ -97,6 +97,7 @@
 //!   for that packet. If the leader dies during the packet, the failover can take up to 10 s for each MB of the packet and each
 //!   follower, unless the host calls [`DurableReplica::peer_unreachable`].
 
+mod disk;
 mod download;
 mod identity;
 mod machine;
@@ -110,17 +111,19 @@ mod salvage;
 mod settings;
 mod snapshots;
 mod transfers;
+mod upload;
 #[cfg(feature = "serde")]
 mod wire;
 mod writer;
 
+pub use disk::{DiskMachine, Export, Finished, Flush, Import, Task};
 pub use identity::GroupIdentity;
-pub use machine::{RestoreError, StateMachine};
+pub use machine::{Machine, RestoreError, StateMachine};
 pub use output::{Outcome, Output, Refusal};
 pub use packet::Packet;
 pub use record::Record;
 pub use recovery::OpenError;
 pub use replica::DurableReplica;
-pub use salvage::{Salvaged, salvage};
+pub use salvage::{Salvaged, salvage, salvage_on_disk};
 pub use settings::Settings;
 pub use writer::{Receipt, Write};

@@ -238,6 +238,8 @@ pub enum Fault {
     UnreadableLog,
     /// The host cannot apply a committed entry, for example because a newer version wrote it.
     ApplyFailed,
+    /// The leader has another first state, or another version of the state machine.
+    OtherStateMachine,
 }
 
 impl core::fmt::Display for Fault {
@@ -252,6 +254,9 @@ impl core::fmt::Display for Fault {
             Fault::HostContract => "the host reported something impossible to its Raft core",
             Fault::UnreadableLog => "the log cannot be read",
             Fault::ApplyFailed => "a committed entry cannot be applied",
+            Fault::OtherStateMachine => {
+                "the leader has another first state, or another version of the state machine"
+            }
         })
     }
 }

@@ -8,6 +8,7 @@
 
 use core::fmt;
 
+use super::machine::Kind;
 use crate::id::ReplicaId;
 use crate::membership::{Configuration, Membership};
 use crate::message::Message;
@@ -36,6 +37,25 @@ impl GroupIdentity {
 impl fmt::Display for GroupIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)
+    }
+}
+
+/// Summarises a founder's first state. The order of the bytes has no effect, because equal hash maps are encoded in
+/// different orders. Founders of different versions must compute the same value.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Fingerprint(pub(super) u64);
+
+impl Fingerprint {
+    pub(super) fn of_first_state(kind: Kind, state: &[u8]) -> Self {
+        let mut fingerprint = Self(kind.as_u64());
+        fingerprint.add(state);
+
+        // Some formats have only signed integers.
+        Self(Rng::new(fingerprint.0).next() >> 1)
+    }
+
+    pub(super) fn add(&mut self, bytes: &[u8]) {
+        self.0 = bytes.iter().map(|byte| Rng::new((*byte).into()).next()).fold(self.0, u64::wrapping_add);
     }
 }
 

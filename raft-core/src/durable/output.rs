@@ -2,8 +2,9 @@
 
 use core::fmt;
 
+use super::disk::Task;
 use super::identity::GroupIdentity;
-use super::machine::{RestoreError, StateMachine};
+use super::machine::{Machine, RestoreError};
 use super::packet::Packet;
 use super::writer::Write;
 use crate::effect::{Fault, SoftState};
@@ -14,14 +15,18 @@ use crate::raft::reconfigure::ChangeError;
 
 /// One thing for the host to do or to know. `R` is the host's value for a request, such as the client's address.
 ///
-/// A host must handle [`Output::Write`] and [`Output::Send`], and may ignore all other outputs.
+/// A host must handle [`Output::Write`] and [`Output::Send`], and for a state on disk [`Output::Task`]. The host may
+/// ignore all other outputs.
 #[derive(Debug)]
 #[non_exhaustive]
-pub enum Output<'a, M: StateMachine, R> {
+pub enum Output<'a, M: Machine, R> {
     /// Store this write, and pass its receipt to [`DurableReplica::stored`](super::DurableReplica::stored).
     Write(Write<M::Command>),
     /// Send this packet. The packet may leave at once, and may get lost.
     Send(Packet<M::Command>),
+    /// Run this task on any thread, and pass its result to [`DurableReplica::finished`](super::DurableReplica::finished).
+    /// Only a replica with a state on disk has tasks.
+    Task(Task),
     /// The answer to [`DurableReplica::propose`](super::DurableReplica::propose).
     Proposal {
         /// The value that the host passed with the command.
@@ -47,13 +52,16 @@ pub enum Output<'a, M: StateMachine, R> {
     RoleChanged(SoftState),
     /// The membership in the entry at this index is committed.
     MembershipCommitted(LogIndex),
+    /// The group has committed a membership without this replica, so the host may stop. A voter that was down during its
+    /// removal learns this from the first member that it reaches.
+    Removed,
     /// The transfer of leadership to this node failed.
     TransferAborted(NodeId),
     /// The replica has stopped, and refuses every request.
     Fenced {
         /// The reason.
         fault: Fault,
-        /// The error of the state machine, if the reason is a snapshot that the machine could not restore.
+        /// The details, such as the error of the state machine or of a task.
         cause: Option<RestoreError>,
     },
     /// The replica has dropped a packet of another group. Tell the operator: either an address is wrong, or a node has kept the

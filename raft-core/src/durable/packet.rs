@@ -4,9 +4,14 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::identity::Label;
+use super::machine::Kind;
 use crate::entry::Entry;
-use crate::id::{LogId, NodeId, ReplicaId, Term};
+use crate::id::{LogId, LogIndex, NodeId, ReplicaId, Term};
 use crate::message::Message;
+
+/// The lower bits of an offset count the bytes of a snapshot, and the upper bits number a leader's exports. Two exports of
+/// the same state may differ, so their chunks must not be mixed.
+const BYTE_BITS: u32 = 44;
 
 /// A message from one replica to another, with everything that the receiver needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +20,8 @@ pub struct Packet<C> {
     pub(super) to: NodeId,
     /// Only the core's messages have a label.
     pub(super) label: Label,
+    /// The kind of the sender if the packet offers a snapshot, and otherwise the default.
+    pub(super) kind: Kind,
     pub(super) body: Body<C>,
 }
 
@@ -25,7 +32,8 @@ pub(super) enum Body<C> {
         message: Message,
         entries: Vec<Entry<C>>,
     },
-    /// Asks the leader for a chunk of the snapshot that the leader has offered. See also [`Position::announcing`].
+    /// Asks the leader for a chunk of the snapshot that the leader has offered. See also [`Position::announcing`] and
+    /// [`Position::dismissing`].
     Fetch(Position),
     Chunk(Chunk),
 }
@@ -59,6 +67,31 @@ impl Position {
     /// The announced time, if this position encodes an announcement.
     pub(super) fn announced(self) -> Option<Duration> {
         (self.last == LogId::ZERO).then(|| Duration::from_millis(self.offset.min(u32::MAX.into())))
+    }
+
+    /// Encodes that the membership at the committed `index` lacks `replica`.
+    ///
+    /// No leader has term zero, so a replica that does not know dismissals ignores this position.
+    pub(super) fn dismissing(replica: ReplicaId, index: LogIndex) -> Self {
+        Self {
+            term: Term::ZERO,
+            last: LogId::new(Term::ZERO, index),
+            offset: replica.disk.as_u128() as u64 >> 1,
+        }
+    }
+
+    /// The index of the dismissal, if this position encodes a dismissal of `replica`.
+    pub(super) fn dismissal_of(self, replica: ReplicaId) -> Option<LogIndex> {
+        Some(self.last.index).filter(|index| self == Self::dismissing(replica, *index))
+    }
+
+    /// The offset of the first byte of the export with this number.
+    pub(super) fn start_of_export(number: u64) -> u64 {
+        number << BYTE_BITS
+    }
+
+    pub(super) fn begins_export(self) -> bool {
+        self.offset.trailing_zeros() >= BYTE_BITS
     }
 }
 

@@ -6,6 +6,7 @@
 use alloc::vec::Vec;
 
 use super::identity::GroupIdentity;
+use super::machine::Kind;
 use crate::effect::HardState;
 use crate::entry::Entry;
 use crate::id::{DiskId, LogId, LogIndex, NodeId, ReplicaId};
@@ -40,6 +41,8 @@ pub(super) enum Version {
         /// Whether a checkpoint before the first entry contains a state.
         has_first_state: bool,
     },
+    /// Only in records, and only if the kind is not the default. The other fields are those of `V2`.
+    V3 { group: Option<GroupIdentity>, has_first_state: bool, kind: Kind },
 }
 
 impl Version {
@@ -47,6 +50,25 @@ impl Version {
         match self {
             Self::V1 => None,
             Self::V2 { group, .. } => Some(group),
+            Self::V3 { group, .. } => group,
+        }
+    }
+
+    pub(super) fn has_first_state(self) -> bool {
+        matches!(self, Self::V2 { has_first_state: true, .. } | Self::V3 { has_first_state: true, .. })
+    }
+
+    pub(super) fn kind(self) -> Kind {
+        if let Self::V3 { kind, .. } = self { kind } else { Kind::default() }
+    }
+
+    pub(super) fn with_kind(self, kind: Kind) -> Self {
+        let has_first_state = self.has_first_state();
+
+        match self.group() {
+            group if kind != Kind::default() => Self::V3 { group, has_first_state, kind },
+            Some(group) => Self::V2 { group, has_first_state },
+            None => Self::V1,
         }
     }
 }
@@ -66,8 +88,22 @@ pub(super) enum Start {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Image {
     pub(super) snapshot: Snapshot,
-    /// Before the first entry, only a founder has a state: see [`Version::V2`].
+    /// Before the first entry, only a founder has a state: see [`Version::V2`]. In place of a state on disk, these bytes are the
+    /// fingerprint of the first state, or later the index that the database must have reached.
     pub(super) state: Vec<u8>,
+}
+
+impl Image {
+    pub(super) fn on_disk(snapshot: Snapshot, stored: LogIndex) -> Self {
+        Self { snapshot, state: stored.as_u64().to_le_bytes().into() }
+    }
+
+    /// The index that a state on disk must have reached.
+    pub(super) fn stored(&self) -> LogIndex {
+        let last = self.snapshot.last.index;
+        let bytes = self.state.first_chunk();
+        bytes.map_or(last, |bytes| last.min(LogIndex::new(u64::from_le_bytes(*bytes))))
+    }
 }
 
 impl<C> Record<C> {

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::machine::{RestoreError, StateMachine};
+use super::machine::{Kind, RestoreError, StateMachine};
 use super::record::{Image, Record, Start, Version};
 use crate::entry::{Entry, memberships_of};
 use crate::id::{LogIndex, ReplicaId, Term};
@@ -43,6 +43,30 @@ pub enum OpenError {
     Restore(RestoreError),
     /// The settings are not valid.
     Settings(OptionsError),
+    /// Another [version](super::Machine::VERSION) of the state machine wrote the records.
+    Version {
+        /// The version of the records.
+        stored: u32,
+        /// The version of this program.
+        program: u32,
+    },
+    /// The records belong to a state on disk and were opened for a state in memory, or the other way round.
+    Place {
+        /// Whether the records belong to a state on disk.
+        is_on_disk: bool,
+    },
+    /// The database lacks commands that the log has dropped. It was lost or replaced, or a flush did not sync.
+    DatabaseBehind {
+        /// The index that the database has applied.
+        applied: LogIndex,
+        /// The index that the database had flushed.
+        flushed: LogIndex,
+    },
+    /// The storage is newly formatted, but the database has applied the commands of an earlier storage.
+    DatabaseNotNew {
+        /// The index that the database has applied.
+        applied: LogIndex,
+    },
 }
 
 impl fmt::Display for OpenError {
@@ -63,6 +87,25 @@ impl fmt::Display for OpenError {
             }
             Self::Restore(why) => write!(f, "the state machine cannot read the stored snapshot: {why}"),
             Self::Settings(why) => write!(f, "the settings are not valid: {why}"),
+            Self::Version { stored, program } => write!(
+                f,
+                "version {stored} of the state machine wrote the records, but this program has version {program}; \
+                 start the earlier program, or convert its state and found a new group"
+            ),
+            Self::Place { is_on_disk: true } => {
+                f.write_str("the records belong to a state on disk; open them with `open_on_disk`")
+            }
+            Self::Place { is_on_disk: false } => {
+                f.write_str("the records belong to a state in memory; open them with `open`")
+            }
+            Self::DatabaseBehind { applied, flushed } => write!(
+                f,
+                "the database has applied index {applied}, but had flushed index {flushed}; replace this node's disk"
+            ),
+            Self::DatabaseNotNew { applied } => write!(
+                f,
+                "the storage is newly formatted, but the database has applied index {applied}; use a new database"
+            ),
         }
     }
 }
@@ -80,7 +123,11 @@ pub(super) struct Recovered<C> {
     pub(super) restored: Restored,
 }
 
-pub(super) fn recover<C>(records: impl IntoIterator<Item = Record<C>>) -> Result<Recovered<C>, OpenError> {
+/// `kind` is that of the program.
+pub(super) fn recover<C>(
+    records: impl IntoIterator<Item = Record<C>>,
+    kind: Kind,
+) -> Result<Recovered<C>, OpenError> {
     let mut previous: Option<(ReplicaId, u64)> = None;
     // A gap is an error only if no checkpoint follows: a crash may interrupt the deletion of obsolete records.
     let mut recovered = Err(OpenError::Unformatted);
@@ -119,6 +166,14 @@ pub(super) fn recover<C>(records: impl IntoIterator<Item = Record<C>>) -> Result
     }
 
     let mut state = recovered?;
+    let stored = if state.is_new() { kind } else { state.version.kind() };
+    if stored.is_on_disk != kind.is_on_disk {
+        return Err(OpenError::Place { is_on_disk: stored.is_on_disk });
+    }
+    if stored.version != kind.version {
+        return Err(OpenError::Version { stored: stored.version, program: kind.version });
+    }
+
     state.restored.memberships = memberships_of(&state.entries);
     Ok(state)
 }
@@ -129,9 +184,27 @@ impl<C> Recovered<C> {
         Self { replica, version: Version::V1, sequence: 0, image, entries: Vec::new(), restored }
     }
 
+    /// Whether the storage was only formatted.
+    fn is_new(&self) -> bool {
+        self.sequence == 0
+    }
+
+    /// Checks that a database which has reached `applied` belongs to these records.
+    pub(super) fn check_database(&self, applied: LogIndex) -> Result<(), OpenError> {
+        let flushed = self.image.stored();
+
+        if applied < flushed {
+            Err(OpenError::DatabaseBehind { applied, flushed })
+        } else if self.is_new() && applied > LogIndex::ZERO {
+            Err(OpenError::DatabaseNotNew { applied })
+        } else {
+            Ok(())
+        }
+    }
+
     /// Gives the machine the stored state, if the records contain one.
     pub(super) fn restore(&self, machine: &mut impl StateMachine) -> Result<(), OpenError> {
-        let has_first_state = matches!(self.version, Version::V2 { has_first_state: true, .. });
+        let has_first_state = self.version.has_first_state();
         if has_first_state || !self.image.state.is_empty() || self.image.snapshot.last.index > LogIndex::ZERO
         {
             machine.restore(&self.image.state).map_err(OpenError::Restore)?;

@@ -5,30 +5,31 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 
+use self::compaction::Pause;
+use self::on_disk::Disk;
 use super::download::Download;
-use super::identity::{GroupIdentity, Label};
-use super::machine::{RestoreError, StateMachine, entry_bytes};
+use super::identity::{Fingerprint, GroupIdentity, Label};
+use super::machine::{Kind, Machine, RestoreError, entry_bytes};
 use super::output::{Output, Refusal};
 use super::packet::{Body, Packet};
-use super::record::{Image, Record, Version};
-use super::recovery::{OpenError, Recovered, recover};
 use super::requests::{Proposal, Proposals, Reads};
 use super::settings::Settings;
 use super::snapshots::Snapshots;
 use super::transfers::{Congestion, Transfers};
 use super::writer::{Receipt, Writer};
-use crate::effect::{Effect, ReadId};
+use crate::effect::{Effect, Fault, ReadId, RoleKind, SoftState};
 use crate::entry::{Entries, Entry, Payload};
 use crate::id::{LogId, LogIndex, NodeId, ReplicaId, Time};
-use crate::membership::{Configuration, MembershipChange};
-use crate::message::Snapshot;
+use crate::message::{Message, Snapshot};
 use crate::raft::Raft;
 use crate::raft::lead::{ProposeError, Proposed};
 use crate::raft::reads::ReadError;
-use crate::raft::transfer::TransferError;
-use crate::rng::Rng;
 
+mod compaction;
 mod joining;
+mod members;
+mod on_disk;
+mod opening;
 mod receiving;
 mod sending;
 
@@ -39,13 +40,16 @@ mod sending;
 ///
 /// `R` is a value that the host passes with each request and gets back with the answer, such as the client's address or
 /// a channel. Each request is answered exactly once, unless the process ends first.
-pub struct DurableReplica<M: StateMachine, R = u64> {
+pub struct DurableReplica<M: Machine, R = u64> {
     raft: Raft,
     settings: Settings,
     /// The latest time that the host has passed in.
     now: Time,
     entries: Entries<M::Command>,
     machine: M,
+    backing: Backing<M>,
+    /// On one of several founders whose log has its first entry, or had it at the start.
+    first_state: Option<Fingerprint>,
     applied: LogIndex,
     /// The bytes of the entries that were applied since the latest snapshot.
     applied_bytes: u64,
@@ -53,98 +57,38 @@ pub struct DurableReplica<M: StateMachine, R = u64> {
     pending_bytes: u64,
     /// The last leader that this replica has followed. Chunks have no label, so only the chunks of this leader count.
     leader: Option<ReplicaId>,
+    /// Whether a committed membership has contained this replica since it last reported its removal.
+    was_member: bool,
     writer: Writer,
     snapshots: Snapshots,
+    pause: Pause,
     download: Option<Download>,
     transfers: Transfers,
     congestion: Option<Congestion>,
     /// The cause that the next [`Output::Fenced`] reports.
-    restore_error: Option<RestoreError>,
+    cause: Option<RestoreError>,
     proposals: Proposals<R>,
     reads: Reads<R>,
     outputs: VecDeque<Output<'static, M, R>>,
 }
 
-impl<M: StateMachine, R> DurableReplica<M, R> {
-    /// Opens a replica from all records in its storage, oldest first. A new storage contains only [`Record::format`].
-    ///
-    /// - `machine` is the state before the first command, and must be equal on all founders. A founder stores that state at its
-    ///   first start, and every later member receives the state from its leader. So a group can begin with existing data.
-    /// - `founders` are the first voters of the group, and must be equal on all founders. A founder stores the list at its
-    ///   first start. A replica that is not in the list waits until a leader adds it, so you can pass the same list on
-    ///   every node and at every start. A storage that already belongs to a [group](Self::group) ignores the list. So
-    ///   does a replica without entries as soon as a leader adds it, so a new member may also get the list of the
-    ///   present members.
-    /// - `seed` varies the election timeouts. Use a random number.
-    ///
-    /// The first output is a write. The replica ignores packets and timeouts until that write is stored.
-    ///
-    /// # Errors
-    /// See [`OpenError`].
-    pub fn open(
-        records: impl IntoIterator<Item = Record<M::Command>>,
-        mut machine: M,
-        founders: &Configuration,
-        settings: Settings,
-        seed: u64,
-        now: Time,
-    ) -> Result<Self, OpenError> {
-        settings.validate().map_err(OpenError::Settings)?;
-        let recovered = recover(records)?;
-        recovered.restore(&mut machine)?;
-        let Recovered { replica, version, sequence, mut image, entries, restored } = recovered;
+/// Where the state is kept.
+enum Backing<M> {
+    Memory { snapshot: fn(&M) -> Vec<u8>, restore: fn(&mut M, &[u8]) -> Result<(), RestoreError> },
+    Disk(Disk<M>),
+}
 
-        // Each run stores a record before it sends a packet, so two runs differ even if the host repeats its seed.
-        let seed = seed ^ Rng::new(sequence ^ replica.disk.as_u128() as u64).next();
-        let mut writer = Writer::new(version, seed, sequence, restored.log.last_index());
-
-        let applied = image.snapshot.last.index;
-        if restored.log.last_index() == LogIndex::ZERO && has_voters(&image.snapshot) {
-            // The records name the group only from its first entry on. A founder of an earlier version has stored no
-            // state.
-            writer.version = Version::V2 {
-                group: GroupIdentity::of(image.snapshot.membership.voters()),
-                has_first_state: true,
-            };
-            if image.state.is_empty() {
-                image.state = machine.snapshot();
-                writer.request_checkpoint();
-            }
-        } else if applied == LogIndex::ZERO && !has_voters(&image.snapshot) && founders.is_voter(replica) {
-            let group = GroupIdentity::of(founders);
-
-            // A replica that has followed a leader stays in the group of that leader.
-            if version.group().map_or(entries.is_empty(), |joined| joined == group) {
-                writer.version = Version::V2 { group, has_first_state: true };
-                image.snapshot.membership = founders.clone().into();
-                image.state = machine.snapshot();
-                writer.request_checkpoint();
-            }
-        }
-
-        let membership = image.snapshot.membership.clone();
-        Ok(Self {
-            raft: Raft::new(replica, membership, settings.options.clone(), restored, seed, now),
-            settings,
-            now,
-            entries: Entries::new(entries),
-            machine,
-            applied,
-            applied_bytes: 0,
-            pending_bytes: 0,
-            leader: None,
-            writer,
-            snapshots: Snapshots::new(image),
-            download: None,
-            transfers: Transfers::default(),
-            congestion: None,
-            restore_error: None,
-            proposals: Proposals::new(),
-            reads: Reads::new(),
-            outputs: VecDeque::new(),
-        })
+impl<M: Machine> Backing<M> {
+    fn disk(&self) -> Option<&Disk<M>> {
+        if let Self::Disk(disk) = self { Some(disk) } else { None }
     }
 
+    fn kind(&self) -> Kind {
+        self.disk().map_or(Kind::in_memory::<M>(), |_| Kind::on_disk::<M>())
+    }
+}
+
+impl<M: Machine, R> DurableReplica<M, R> {
     /// Proposes a command. [`Output::Proposal`] follows, also if this replica does not lead.
     pub fn propose(&mut self, now: Time, command: M::Command, request: R) {
         self.advance(now);
@@ -172,42 +116,21 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         self.absorb(None);
     }
 
-    /// Proposes a change of the membership. [`Output::Change`] follows when the first entry of the change is decided.
-    ///
-    /// The leader takes the remaining steps by itself, for example the promotion of a learner. See
-    /// [`Raft::propose_membership`].
-    pub fn change_membership(&mut self, now: Time, change: MembershipChange, request: R) {
-        let now = self.advance(now);
-        let proposed = self.raft.propose_membership(now, change).map_err(Refusal::Change);
-        self.track(proposed, Proposal::Change(request));
-        self.absorb(None);
-    }
-
-    /// See [`Raft::transfer_leadership`].
-    ///
-    /// # Errors
-    /// See [`TransferError`].
-    pub fn transfer_leadership(&mut self, now: Time, to: Option<NodeId>) -> Result<NodeId, TransferError> {
-        let now = self.advance(now);
-        let chosen = self.raft.transfer_leadership(now, to);
-        self.absorb(None);
-        chosen
-    }
-
     /// Handles a packet of another replica. Drops a packet that is malformed or addressed to another node. A packet of
     /// another group is dropped too, and [`Output::ForeignPacket`] follows.
     pub fn receive(&mut self, now: Time, packet: Packet<M::Command>) {
         self.advance(now);
-        let Packet { from, to, label, body } = packet;
+        let Packet { from, to, label, kind, body } = packet;
         if to != self.raft.me().node || !self.writer.has_synced() {
             return;
         }
 
         match body {
-            Body::Raft { message, entries } => self.on_message(from, label, message, entries),
-            Body::Fetch(position) => match position.announced() {
-                Some(time) => self.on_announcement(from.node, position.term, time),
-                None => self.on_fetch(from.node, position),
+            Body::Raft { message, entries } => self.on_message(from, label, kind, message, entries),
+            Body::Fetch(position) => match (position.announced(), position.dismissal_of(self.raft.me())) {
+                (Some(time), _) => self.on_announcement(from.node, position.term, time),
+                (_, Some(index)) => self.on_dismissal(index),
+                _ => self.on_fetch(from.node, position),
             },
             Body::Chunk(chunk) => self.on_chunk(from, chunk),
         }
@@ -256,6 +179,8 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
 
     /// Applies committed commands, and returns the next output. `None` until the next input.
     pub fn poll(&mut self) -> Option<Output<'_, M, R>> {
+        self.take_announced_snapshot();
+
         // Writes and appends go first, so that the disk and the peers work while this replica applies commands.
         if let Some(write) = self.writer.poll(&self.raft, &self.entries, self.snapshots.latest()) {
             return Some(Output::Write(write));
@@ -267,33 +192,15 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         if let Some(output) = self.outputs.pop_front() {
             return Some(output);
         }
-        if let Some(request) = self.reads.take_ready(self.applied) {
+        if self.is_state_usable()
+            && let Some(request) = self.reads.take_ready(self.applied)
+        {
             return Some(Output::Read { request, state: Ok(&self.machine) });
         }
 
-        if self.is_snapshot_due() {
-            self.take_snapshot();
-        }
-        self.writer.poll(&self.raft, &self.entries, self.snapshots.latest()).map(Output::Write)
-    }
-
-    /// Takes a snapshot without waiting for [`Settings::snapshot_interval`], and shortens the log. The next write is then
-    /// a checkpoint.
-    ///
-    /// Does nothing if no entry was applied since the last snapshot, or if the replica does not know the voters yet.
-    pub fn take_snapshot(&mut self) {
-        let is_newer = self.applied > self.snapshots.latest().snapshot.last.index;
-        let Some(snapshot) = self.describe_state().filter(|snapshot| is_newer && has_voters(snapshot)) else {
-            return;
-        };
-        self.snapshots.replace(Image { snapshot, state: self.machine.snapshot() });
-        self.applied_bytes = 0;
-        self.writer.request_checkpoint();
-
-        // The storage keeps the old entries until the checkpoint is durable, so memory can drop them now.
-        let oldest = self.retention_limit();
-        self.raft.compacted(self.raft.compaction_limit(self.now).clamp(oldest, self.applied));
-        self.entries.compact(self.raft.log().before().index);
+        self.take_snapshot_if_due();
+        let write = self.writer.poll(&self.raft, &self.entries, self.snapshots.latest());
+        write.map(Output::Write).or_else(|| self.outputs.pop_front())
     }
 
     /// The core, for its role, its leader and its membership.
@@ -321,6 +228,7 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
     /// Returns the present time, which never goes back.
     fn advance(&mut self, now: Time) -> Time {
         self.now = self.now.max(now);
+        self.follow_pause();
         if self.congestion.is_some() {
             self.extend_timeouts();
         }
@@ -388,7 +296,9 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
             _ => Label::None,
         };
 
-        self.outputs.push_back(Output::Send(Packet { from: self.raft.me(), to, label, body }));
+        let is_offer = matches!(body, Body::Raft { message: Message::Snapshot(_), .. });
+        let kind = if is_offer { self.backing.kind() } else { Kind::default() };
+        self.outputs.push_back(Output::Send(Packet { from: self.raft.me(), to, label, kind, body }));
     }
 
     /// Carries out the core's effects. `given` are the entries of the packet or proposal that the core has just received.
@@ -403,27 +313,18 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
                 Effect::Send { to, message } => self.send(to, Body::Raft { message, entries: Vec::new() }),
                 Effect::ReadReady { read, index } => self.reads.confirm(read, index),
                 Effect::ReadFailed { read, .. } => self.refuse_read(read, Refusal::NotConfirmed),
-                Effect::NeedSnapshot { peer, .. } => self.snapshots.offer(&mut self.raft, peer),
-                Effect::InstallSnapshot { from, snapshot } => {
-                    let term = self.raft.hard_state().term;
-                    let earlier = self.download.take();
-                    let options = &self.settings.options;
-                    self.download = Some(Download::begin(earlier, self.now, from, term, snapshot, options));
-                }
-                Effect::RoleChanged(state) => {
-                    self.pending_bytes = 0;
-                    self.congestion = None;
-                    self.extend_timeouts();
-                    self.outputs.push_back(Output::RoleChanged(state));
-                }
+                Effect::NeedSnapshot { peer, .. } => self.offer_snapshot(peer),
+                Effect::InstallSnapshot { from, snapshot } => self.begin_download(from, snapshot),
+                Effect::RoleChanged(state) => self.on_role(state),
                 Effect::MembershipCommitted { index } => {
                     self.outputs.push_back(Output::MembershipCommitted(index));
+                    self.check_membership();
                 }
                 Effect::TransferAborted { to } => self.outputs.push_back(Output::TransferAborted(to)),
                 Effect::Fenced { fault } => {
                     self.download = None;
                     self.expire_requests(Time::from_micros(u64::MAX));
-                    self.outputs.push_back(Output::Fenced { fault, cause: self.restore_error.take() });
+                    self.outputs.push_back(Output::Fenced { fault, cause: self.cause.take() });
                 }
                 Effect::Commit { .. }
                 | Effect::Truncated { .. }
@@ -440,7 +341,7 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
 
     /// Applies the next committed entry and answers the proposals that the entry decides. Returns whether there was one.
     fn apply_next(&mut self) -> bool {
-        let is_due = self.applied < self.raft.commit() && self.raft.fault().is_none();
+        let is_due = self.applied < self.raft.commit() && self.is_state_usable();
         let Some(Entry { id, payload }) = self.entries.after(self.applied).next().filter(|_| is_due) else {
             return false;
         };
@@ -450,6 +351,9 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
             Payload::Noop | Payload::Membership(_) => None,
         };
         self.applied = id.index;
+        if let (Backing::Disk(disk), Some(_)) = (&mut self.backing, &response) {
+            disk.stored = id.index;
+        }
         self.applied_bytes = self.applied_bytes.saturating_add(entry_bytes::<M>(payload));
         if let Payload::Command(command) = payload
             && id.term == self.raft.hard_state().term
@@ -466,47 +370,33 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         true
     }
 
-    fn is_snapshot_due(&self) -> bool {
-        let latest = self.snapshots.latest();
-        let state_bytes = latest.state.len() as u64;
-        let has_many_entries =
-            self.applied.since(latest.snapshot.last.index) >= self.settings.snapshot_interval;
-
-        has_many_entries && self.applied_bytes >= state_bytes / 2
-            || self.applied_bytes >= self.settings.snapshot_bytes.max(state_bytes)
+    /// Whether commands and reads may use the state. A fenced replica's state may be half restored.
+    fn is_state_usable(&self) -> bool {
+        self.raft.fault().is_none() && !self.backing.disk().is_some_and(Disk::is_replacing)
     }
 
-    /// The last applied entry that the log must drop, even if a slow peer still needs that entry.
-    fn retention_limit(&self) -> LogIndex {
-        let state_bytes = self.snapshots.latest().state.len() as u64;
-        // A peer that is fetching a snapshot would have to start again.
-        let max_entries =
-            if self.snapshots.is_offering() { u64::MAX } else { self.settings.max_retained_entries };
-
-        let mut applied =
-            self.entries.after(LogIndex::ZERO).rev().skip_while(|entry| entry.id.index > self.applied);
-        let mut bytes: u64 = 0;
-
-        let too_old = applied.find(|entry| {
-            bytes = bytes.saturating_add(entry_bytes::<M>(&entry.payload));
-            let exceeds_limit =
-                bytes > self.settings.max_retained_bytes || self.applied.since(entry.id.index) >= max_entries;
-
-            // A log that is smaller than the snapshot reaches a peer sooner than the snapshot.
-            exceeds_limit && bytes > state_bytes
-        });
-        too_old.map_or(LogIndex::ZERO, |entry| entry.id.index)
+    fn fence(&mut self, fault: Fault, cause: RestoreError) {
+        self.cause = Some(cause);
+        self.raft.fence(fault);
     }
 
-    /// Describes a snapshot of the present state. `None` on a fenced replica, whose state may be half restored.
-    fn describe_state(&self) -> Option<Snapshot> {
-        let last = LogId::new(self.raft.log().term_at(self.applied)?, self.applied);
-        let membership = self.raft.membership_at(self.applied)?.clone();
-        self.raft.fault().is_none().then_some(Snapshot { last, membership })
+    fn on_role(&mut self, state: SoftState) {
+        self.pending_bytes = 0;
+        self.congestion = None;
+        self.extend_timeouts();
+        self.outputs.push_back(Output::RoleChanged(state));
+
+        // A leader has all committed entries, and has appended a further entry.
+        if state.role == RoleKind::Leader && self.applied >= self.raft.log().last_index() {
+            self.fence(
+                Fault::HostContract,
+                "the database has applied commands that this group never had".into(),
+            );
+        }
     }
 }
 
-impl<M: StateMachine, R> fmt::Debug for DurableReplica<M, R> {
+impl<M: Machine, R> fmt::Debug for DurableReplica<M, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DurableReplica")
             .field("raft", &self.raft)

@@ -6,7 +6,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::machine::StateMachine;
+use super::machine::Machine;
 use super::output::{Outcome, Output, Refusal};
 use crate::effect::ReadId;
 use crate::id::{LogId, LogIndex, Time};
@@ -20,7 +20,7 @@ pub(super) enum Proposal<R> {
 
 impl<R> Proposal<R> {
     /// The answer for an entry that was applied. `response` is `None` for an entry without a command.
-    pub(super) fn done<M: StateMachine>(self, response: Option<M::Response>) -> Output<'static, M, R> {
+    pub(super) fn done<M: Machine>(self, response: Option<M::Response>) -> Output<'static, M, R> {
         match self {
             Self::Command(request) => {
                 Output::Proposal { request, outcome: response.map_or(Outcome::Unknown, Outcome::Done) }
@@ -29,14 +29,14 @@ impl<R> Proposal<R> {
         }
     }
 
-    pub(super) fn refused<M: StateMachine>(self, why: Refusal) -> Output<'static, M, R> {
+    pub(super) fn refused<M: Machine>(self, why: Refusal) -> Output<'static, M, R> {
         match self {
             Self::Command(request) => Output::Proposal { request, outcome: Outcome::Refused(why) },
             Self::Change(request) => Output::Change { request, outcome: Outcome::Refused(why) },
         }
     }
 
-    pub(super) fn unknown<M: StateMachine>(self) -> Output<'static, M, R> {
+    pub(super) fn unknown<M: Machine>(self) -> Output<'static, M, R> {
         match self {
             Self::Command(request) => Output::Proposal { request, outcome: Outcome::Unknown },
             Self::Change(request) => Output::Change { request, outcome: Outcome::Unknown },

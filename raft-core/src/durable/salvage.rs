@@ -1,10 +1,11 @@
 //! Reads the state from the storage of a replica whose group has lost its majority for good.
 
-use super::machine::StateMachine;
+use super::disk::DiskMachine;
+use super::machine::{Kind, Machine, StateMachine};
 use super::record::Record;
-use super::recovery::{OpenError, recover};
+use super::recovery::{OpenError, Recovered, recover};
 use crate::entry::{Entry, Payload};
-use crate::id::LogId;
+use crate::id::{LogId, LogIndex};
 
 /// The result of [`salvage`].
 #[derive(Debug)]
@@ -29,13 +30,41 @@ pub fn salvage<M: StateMachine>(
     records: impl IntoIterator<Item = Record<M::Command>>,
     mut machine: M,
 ) -> Result<Salvaged<M>, OpenError> {
-    let recovered = recover(records)?;
+    let recovered = recover(records, Kind::in_memory::<M>())?;
     recovered.restore(&mut machine)?;
+    Ok(apply_after(LogIndex::ZERO, &recovered, machine))
+}
 
-    for Entry { id, payload } in &recovered.entries {
+/// Like [`salvage()`], for a state on disk. This changes the database, so work on a copy. Afterwards, flush the state and
+/// set [`DiskMachine::applied`] to [`LogId::ZERO`], because the new group begins with a new log.
+///
+/// # Errors
+/// See [`OpenError`].
+pub fn salvage_on_disk<M: DiskMachine>(
+    records: impl IntoIterator<Item = Record<M::Command>>,
+    machine: M,
+) -> Result<Salvaged<M>, OpenError> {
+    let recovered = recover(records, Kind::on_disk::<M>())?;
+    let applied = machine.applied();
+    recovered.check_database(applied.index)?;
+
+    let log = &recovered.restored.log;
+    if applied.index > log.before().index && !log.contains(applied) {
+        // The database has received a snapshot that makes this log obsolete.
+        return Ok(Salvaged { state: machine, last: applied });
+    }
+    Ok(apply_after(applied.index, &recovered, machine))
+}
+
+fn apply_after<M: Machine>(
+    applied: LogIndex,
+    recovered: &Recovered<M::Command>,
+    mut machine: M,
+) -> Salvaged<M> {
+    for Entry { id, payload } in recovered.entries.iter().filter(|entry| entry.id.index > applied) {
         if let Payload::Command(command) = payload {
             machine.apply(*id, command);
         }
     }
-    Ok(Salvaged { state: machine, last: recovered.restored.log.last_id() })
+    Salvaged { state: machine, last: recovered.restored.log.last_id() }
 }

@@ -11,7 +11,8 @@ pub struct Settings {
     /// The options of the core. [`Options::max_append_bytes`] also limits the part of a snapshot in one packet.
     pub options: Options,
     /// The replica takes a snapshot when it has applied this many entries since the last snapshot, and those
-    /// entries are at least half as large as that snapshot. At least 1. Default 10,000.
+    /// entries are at least half as large as that snapshot. A state on disk is flushed instead, whatever its size. At least 1.
+    /// Default 10,000.
     pub snapshot_interval: u64,
     /// The replica also takes a snapshot when it has applied this many bytes since the last snapshot, or as many bytes as that
     /// snapshot has, if they are more. [`StateMachine::command_bytes`](super::StateMachine::command_bytes) gives the size of a
@@ -52,6 +53,10 @@ impl From<Options> for Settings {
 }
 
 impl Settings {
+    pub(super) fn chunk_bytes(&self) -> usize {
+        self.options.max_append_bytes.try_into().unwrap_or(usize::MAX)
+    }
+
     pub(super) fn validate(&self) -> Result<(), OptionsError> {
         if [self.snapshot_interval, self.snapshot_bytes, self.max_pending_bytes].contains(&0)
             || self.request_timeout.is_zero()

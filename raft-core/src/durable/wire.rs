@@ -1,13 +1,15 @@
 //! How serde encodes a packet, so that replicas of earlier versions can decode it in any format.
 //!
 //! Formats such as postcard allow no new field. So the [`Label`] travels as a number in a list that earlier versions ignore: in an
-//! append as a last membership without voters, and with any other message as the only entry.
+//! append as a last membership without voters, and with any other message as the only entry. The term of that entry
+//! is the sender's [`Kind`].
 
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::identity::{GroupIdentity, Label};
+use super::machine::Kind;
 use super::packet::{Body, Packet};
 use crate::entry::{Entry, Payload};
 use crate::id::{LogId, LogIndex, NodeId, ReplicaId, Term};
@@ -31,12 +33,12 @@ enum Labelled<'a, C> {
 
 impl<C: Serialize> Serialize for Packet<C> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self { from, to, label, ref body } = *self;
+        let Self { from, to, label, kind, ref body } = *self;
         let (Body::Raft { message, entries }, Some(number)) = (body, encode(label)) else {
             return Encoded { from, to, body }.serialize(serializer);
         };
 
-        let carrier = [Entry { id: LogId::new(Term::ZERO, number), payload: Payload::Noop }];
+        let carrier = [Entry { id: LogId::new(Term::new(kind.as_u64()), number), payload: Payload::Noop }];
         let mut message = message.clone();
         let entries = match &mut message {
             Message::Append(append) => {
@@ -53,12 +55,14 @@ impl<C: Serialize> Serialize for Packet<C> {
 impl<'de, C: Deserialize<'de>> Deserialize<'de> for Packet<C> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let Encoded { from, to, mut body } = Encoded::<Body<C>>::deserialize(deserializer)?;
-        let label = match &mut body {
-            Body::Raft { message, entries } => take_label(message, entries),
-            Body::Fetch(_) | Body::Chunk(_) => Label::None,
+        let carrier = match &mut body {
+            Body::Raft { message, entries } => take_carrier(message, entries),
+            Body::Fetch(_) | Body::Chunk(_) => None,
         };
 
-        Ok(Self { from, to, label, body })
+        let label = decode(carrier.map(|id| id.index));
+        let kind = Kind::from_u64(carrier.map_or(0, |id| id.term.as_u64()));
+        Ok(Self { from, to, label, kind, body })
     }
 }
 
@@ -70,15 +74,17 @@ fn encode(label: Label) -> Option<LogIndex> {
     }
 }
 
-fn take_label<C>(message: &mut Message, entries: &mut Vec<Entry<C>>) -> Label {
-    let number = match message {
+fn take_carrier<C>(message: &mut Message, entries: &mut Vec<Entry<C>>) -> Option<LogId> {
+    match message {
         Message::Append(append) => append
             .memberships
             .pop_if(|(_, membership)| membership.voters().voters().is_empty())
-            .map(|(number, _)| number),
-        _ => entries.pop().map(|entry| entry.id.index),
-    };
+            .map(|(number, _)| LogId::new(Term::ZERO, number)),
+        _ => entries.pop().map(|entry| entry.id),
+    }
+}
 
+fn decode(number: Option<LogIndex>) -> Label {
     match number.map(LogIndex::as_u64) {
         None => Label::None,
         Some(number @ 0..=1) => Label::Unnamed { is_recruiting: number == 1 },

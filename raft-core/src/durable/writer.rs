@@ -3,6 +3,7 @@
 //! At most one record is with the host at a time, so the host cannot reorder writes. Whatever changes meanwhile goes into
 //! the next record, and shares one fsync.
 
+use super::machine::Kind;
 use super::record::{Image, Record, Start, Version};
 use crate::effect::{LogChange, Persist, PersistToken};
 use crate::entry::Entries;
@@ -60,6 +61,7 @@ impl<C> Write<C> {
 pub(super) struct Writer {
     /// What each further record says about the group, once the log has an entry.
     pub(super) version: Version,
+    kind: Kind,
     run: u64,
     /// The number of the latest record.
     sequence: u64,
@@ -81,9 +83,10 @@ struct Batch {
 impl Writer {
     /// Each run begins with a write. The last record of a killed process can be readable without being durable, and the
     /// fsync of this first write covers that record.
-    pub(super) fn new(version: Version, run: u64, sequence: u64, written: LogIndex) -> Self {
+    pub(super) fn new(version: Version, kind: Kind, run: u64, sequence: u64, written: LogIndex) -> Self {
         Self {
             version,
+            kind,
             run,
             sequence,
             written,
@@ -140,8 +143,9 @@ impl Writer {
         self.sequence = self.sequence.saturating_add(1);
         self.written = raft.log().last_index();
 
+        let version = if self.written == LogIndex::ZERO { Version::V1 } else { self.version };
         let record = Record {
-            version: if self.written == LogIndex::ZERO { Version::V1 } else { self.version },
+            version: version.with_kind(self.kind),
             replica: raft.me(),
             sequence: self.sequence,
             hard_state: raft.hard_state(),

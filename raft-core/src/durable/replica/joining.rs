@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use super::{DurableReplica, has_voters};
 use crate::durable::identity::Label;
-use crate::durable::machine::StateMachine;
+use crate::durable::machine::Machine;
 use crate::durable::packet::Body;
 use crate::durable::record::{Image, Version};
 use crate::durable::snapshots::Snapshots;
@@ -17,7 +17,7 @@ use crate::membership::Membership;
 use crate::message::{Message, Snapshot};
 use crate::raft::{Raft, Restored};
 
-impl<M: StateMachine, R> DurableReplica<M, R> {
+impl<M: Machine, R> DurableReplica<M, R> {
     /// Adds the membership to an append for a learner that has no entry yet. Earlier versions ignore that list of an
     /// append.
     pub(super) fn invite(&self, to: NodeId, body: &mut Body<M::Command>) {
@@ -46,7 +46,7 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
     /// Drops the identity and the founders, so that this replica can neither campaign nor refuse its leader. Waits for
     /// a later invitation while a write is pending, because the new core takes its vote for durable.
     pub(super) fn forget_group(&mut self) {
-        if !self.writer.is_idle() {
+        if !self.writer.is_idle() || !self.is_state_usable() {
             return;
         }
 
@@ -56,6 +56,8 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         self.raft = Raft::new(self.raft.me(), Membership::none(), options, restored, seed, self.now);
         self.leader = None;
         self.download = None;
+        self.first_state = None;
+        self.was_member = false;
 
         let snapshot = Snapshot { last: LogId::ZERO, membership: Membership::none() };
         self.snapshots = Snapshots::new(Image { snapshot, state: Vec::new() });
@@ -72,7 +74,7 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         }
     }
 
-    fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.raft.log().last_index() == LogIndex::ZERO
     }
 }

@@ -1,11 +1,15 @@
 //! What a replica receives: the core's messages, the chunks of a snapshot, and the announcements of large packets.
 
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::DurableReplica;
+use super::compaction::Pause;
+use super::{Backing, DurableReplica};
+use crate::durable::download::Download;
 use crate::durable::identity::{Label, is_foreign};
-use crate::durable::machine::StateMachine;
+use crate::durable::machine::{Kind, Machine};
 use crate::durable::output::Output;
 use crate::durable::packet::{Body, Chunk};
 use crate::durable::record::Image;
@@ -13,13 +17,14 @@ use crate::durable::requests::Proposal;
 use crate::effect::Fault;
 use crate::entry::{Entry, with_memberships};
 use crate::id::{LogIndex, NodeId, ReplicaId, Term};
-use crate::message::Message;
+use crate::message::{Message, Snapshot};
 
-impl<M: StateMachine, R> DurableReplica<M, R> {
+impl<M: Machine, R> DurableReplica<M, R> {
     pub(super) fn on_message(
         &mut self,
         from: ReplicaId,
         label: Label,
+        kind: Kind,
         message: Message,
         entries: Vec<Entry<M::Command>>,
     ) {
@@ -32,7 +37,15 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         if self.is_for_founders_only(&message) {
             return;
         }
+        if let Some(why) = self.mismatch(kind, &message) {
+            self.fence(Fault::OtherStateMachine, why.into());
+            return self.absorb(None);
+        }
         let Some(message) = with_memberships(message, &entries) else { return };
+
+        if matches!(message, Message::PreVote(_)) {
+            self.dismiss_if_removed(from);
+        }
 
         let is_from_leader = matches!(message, Message::Append(_) | Message::Snapshot(_))
             && message.term() >= self.raft.hard_state().term;
@@ -57,12 +70,34 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         matches!(append.memberships.first(), Some((LogIndex::ZERO, founders)) if !founders.is_voter(self.raft.me()))
     }
 
+    /// Why this replica would reach another state than its leader. A founder can tell from the append that begins the log, and
+    /// any other replica from the offer of its first snapshot.
+    fn mismatch(&self, leaders: Kind, message: &Message) -> Option<String> {
+        let own = self.backing.kind();
+
+        match message {
+            Message::Snapshot(_) if leaders != own => {
+                Some(format!("the leader has {leaders}, but this node has {own}"))
+            }
+            Message::Append(append) if self.is_empty() => {
+                let [(LogIndex::ZERO, founders), (fingerprint, again), ..] = &append.memberships[..] else {
+                    return None;
+                };
+                let differs = founders == again && self.first_state?.0 != fingerprint.as_u64();
+                differs.then(|| {
+                    "the founders began with different states or versions; format them all again".into()
+                })
+            }
+            _ => None,
+        }
+    }
+
     /// Remembers the leader. A download from another leader ends.
     fn follow(&mut self, leader: ReplicaId) {
         if self.leader.replace(leader) != Some(leader)
             && let Some(download) = self.download.take()
         {
-            self.raft.snapshot_failed(download.position().last);
+            self.raft.snapshot_failed(download.snapshot.last);
         }
     }
 
@@ -80,6 +115,15 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         }
     }
 
+    pub(super) fn begin_download(&mut self, leader: NodeId, snapshot: Snapshot) {
+        let options = &self.settings.options;
+        let max_bytes = self.backing.disk().map_or(u64::MAX, |_| options.max_inflight_bytes);
+        let earlier = self.download.take();
+
+        self.download =
+            Some(Download::begin(earlier, self.now, leader, &self.raft, snapshot, max_bytes, options));
+    }
+
     pub(super) fn on_chunk(&mut self, from: ReplicaId, chunk: Chunk) {
         if let Some(download) = self.download.as_mut().filter(|_| self.leader == Some(from)) {
             download.accept(self.now, chunk, &self.settings.options);
@@ -88,15 +132,14 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
     }
 
     pub(super) fn continue_download(&mut self) {
-        let Some(download) = &mut self.download else { return };
-        let last = download.position().last;
-
-        if download.is_obsolete(&self.raft) {
-            self.download = None;
-            return self.raft.snapshot_failed(last);
+        if let Some(download) = self.download.take_if(|download| download.is_obsolete(&self.raft)) {
+            self.raft.snapshot_failed(download.snapshot.last);
         }
+        self.continue_import();
+
+        let Some(download) = &mut self.download else { return };
         if download.suspend_if_idle(self.now) {
-            self.raft.snapshot_failed(last);
+            self.raft.snapshot_failed(download.snapshot.last);
         }
 
         let is_congested = self.congestion.is_some_and(|congestion| congestion.until >= self.now);
@@ -107,20 +150,23 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         }
     }
 
+    /// Installs a complete snapshot of a state in memory.
     pub(super) fn finish_download(&mut self) {
-        if let Some(download) = self.download.take_if(|download| download.is_ready()) {
-            self.install(download.into_image());
-            self.absorb(None);
+        let Backing::Memory { restore, .. } = self.backing else { return };
+        let Some(mut download) = self.download.take_if(|download| download.is_ready()) else { return };
+
+        let state = download.take_chunks(self.now, &self.settings.options).concat();
+        self.pause = Pause::Since(self.now);
+        match restore(&mut self.machine, &state) {
+            Ok(()) => self.installed(Image { snapshot: download.snapshot, state }),
+            Err(why) => self.fence(Fault::ApplyFailed, why),
         }
+        self.absorb(None);
     }
 
-    fn install(&mut self, image: Image) {
+    /// The machine has the state of `image` now. The core has accepted no entry since the offer.
+    pub(super) fn installed(&mut self, image: Image) {
         let last = image.snapshot.last;
-
-        if let Err(why) = self.machine.restore(&image.state) {
-            self.restore_error = Some(why);
-            return self.raft.fence(Fault::ApplyFailed);
-        }
         self.applied = last.index;
         self.applied_bytes = 0;
         self.outputs.extend(self.proposals.take_through(last.index).into_iter().map(Proposal::unknown));
@@ -129,5 +175,6 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         // and that write is the checkpoint which contains the snapshot.
         self.snapshots.replace(image);
         self.raft.snapshot_installed(last);
+        self.check_membership();
     }
 }

@@ -1,13 +1,14 @@
 //! What a leader sends: appends, the chunks of snapshots, and the announcements of large packets.
 
-use alloc::vec;
 use alloc::vec::Vec;
+use core::iter::once;
 use core::time::Duration;
 
 use super::DurableReplica;
-use crate::durable::machine::{StateMachine, entry_bytes};
-use crate::durable::packet::{Body, Position};
+use crate::durable::machine::{Machine, entry_bytes};
+use crate::durable::packet::{Body, Chunk, Position};
 use crate::durable::transfers::{Awaited, SMALL_BYTES};
+use crate::durable::upload::Request;
 use crate::effect::RoleKind;
 use crate::entry::{Entries, Entry};
 use crate::id::{LogIndex, NodeId};
@@ -22,7 +23,7 @@ struct Large<C> {
     awaited: Awaited,
 }
 
-impl<M: StateMachine, R> DurableReplica<M, R> {
+impl<M: Machine, R> DurableReplica<M, R> {
     /// Builds the next append for each peer.
     pub(super) fn replicate(&mut self) {
         let peers: Vec<NodeId> = self.raft.peers().collect();
@@ -55,7 +56,9 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
             if entries.first().is_some_and(|first| first.id.index.prev() == LogIndex::ZERO) {
                 // The node may have a new disk. See `is_for_founders_only`.
                 let founders = self.raft.membership_at(LogIndex::ZERO).cloned().unwrap_or_default();
-                append.memberships.insert(0, (LogIndex::ZERO, founders));
+                // See `mismatch`. Earlier versions read only the first membership.
+                let first_state = self.first_state.map(|it| (LogIndex::new(it.0), founders.clone()));
+                append.memberships.splice(..0, once((LogIndex::ZERO, founders)).chain(first_state));
             }
 
             let awaited = Awaited::Entries(append.entries.last_index());
@@ -84,31 +87,57 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
 
     /// Lets a new member begin with a snapshot, because the log does not contain the first state.
     fn require_snapshot(&mut self, peer: NodeId) {
-        if self.snapshots.latest().snapshot.last.index == LogIndex::ZERO {
+        let is_on_disk = self.backing.disk().is_some();
+        if !is_on_disk && self.snapshots.latest().snapshot.last.index == LogIndex::ZERO {
             self.take_snapshot();
         }
-        if self.snapshots.latest().snapshot.last.index > LogIndex::ZERO {
+
+        let last = if is_on_disk { self.applied } else { self.snapshots.latest().snapshot.last.index };
+        if last > LogIndex::ZERO {
             self.raft.require_snapshot(peer);
         }
     }
 
-    pub(super) fn on_fetch(&mut self, to: NodeId, position: Position) {
-        if position.term != self.raft.hard_state().term {
-            return;
+    pub(super) fn offer_snapshot(&mut self, peer: NodeId) {
+        match self.backing.disk() {
+            Some(_) => self.offer_export(peer),
+            None => self.snapshots.offer_latest(&mut self.raft, peer),
         }
-        let Some(chunk) = self.snapshots.chunk(to, position, self.settings.options.max_append_bytes) else {
+    }
+
+    pub(super) fn on_fetch(&mut self, peer: NodeId, Position { term, last, offset }: Position) {
+        let upload = self.snapshots.uploads.get_mut(&peer);
+        let Some(upload) = upload.filter(|it| it.last == last && term == self.raft.hard_state().term) else {
             return;
         };
-        self.transfers.chunk_requested(self.now, to, position.offset);
 
-        let bytes = chunk.bytes.len() as u64;
-        let awaited = Awaited::Chunk { next_offset: position.offset + bytes, last: position.last.index };
-        let body = Body::Chunk(chunk);
-        if bytes > SMALL_BYTES {
-            self.send_large(vec![Large { to, body, bytes, awaited }]);
-        } else {
-            self.send(to, body);
+        let request = upload.on_request(self.now, offset, &self.settings.options);
+        self.transfers.chunk_requested(self.now, peer, offset, request != Request::Ordinary);
+        if request == Request::Unservable {
+            self.offer_snapshot(peer);
+            self.absorb(None);
         }
+        self.send_chunks(peer);
+    }
+
+    /// Sends the chunks for which the link to `to` has room.
+    pub(super) fn send_chunks(&mut self, to: NodeId) {
+        while self.transfers.has_room(to, &self.settings.options)
+            && let Some(upload) = self.snapshots.uploads.get_mut(&to)
+            && let Some((offset, bytes, is_last)) = upload.poll_chunk(self.now, &self.settings.options)
+        {
+            let position = Position { term: self.raft.hard_state().term, last: upload.last, offset };
+            let length = bytes.len() as u64;
+            let body = Body::Chunk(Chunk { position, bytes, is_last });
+
+            if length > SMALL_BYTES {
+                let awaited = Awaited::Chunk { next_offset: offset + length, last: position.last.index };
+                self.send_large(alloc::vec![Large { to, body, bytes: length, awaited }]);
+            } else {
+                self.send(to, body);
+            }
+        }
+        self.read_ahead(to);
     }
 
     /// Sends large packets, between two announcements if the packets may delay a heartbeat noticeably.
@@ -141,7 +170,7 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         }
     }
 
-    fn announce(&mut self, time: Duration) {
+    pub(super) fn announce(&mut self, time: Duration) {
         let position = Position::announcing(self.raft.hard_state().term, time);
         let peers: Vec<NodeId> = self.raft.peers().collect();
 
@@ -169,7 +198,7 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
 }
 
 /// Copies the first entries of `range` that fit into `max_bytes`, and at least one entry. Returns their size.
-fn copy_entries<M: StateMachine>(
+fn copy_entries<M: Machine>(
     log: &Entries<M::Command>,
     range: &TermRuns,
     max_bytes: u64,
