@@ -4,6 +4,7 @@ use proptest::prelude::*;
 use raft_core::conformance::{self, Failure, Origin, Rule, Step};
 
 use crate::hosts::bare::{BareHost, MISTAKE, Mistake};
+use crate::hosts::database::{self, DatabaseHost};
 use crate::hosts::file::FileHost;
 use crate::hosts::keyed::{self, KeyedHost};
 use crate::hosts::memory::MemoryHost;
@@ -33,6 +34,18 @@ const DURABLE_MISTAKES: [(keyed::Mistake, Rule); 9] = [
     (keyed::Mistake::ReadsTheLeadersStaleState, Rule::LinearizableReads),
     (keyed::Mistake::FoundsAGroupOnAnEmptyDisk, Rule::RestoreMemberships),
     (keyed::Mistake::SendsOnlyToFounders, Rule::Progress),
+];
+
+const DATABASE_MISTAKES: [(database::Mistake, Rule); 9] = [
+    (database::Mistake::DoesNotSyncFlushes, Rule::Reopen),
+    (database::Mistake::FlushesTheIdSeparately, Rule::ApplyCommitted),
+    (database::Mistake::ExportsTheLiveState, Rule::SnapshotState),
+    (database::Mistake::KeepsAnUnfinishedImport, Rule::SnapshotState),
+    (database::Mistake::DeletesTheStateBeforeTheCommit, Rule::ApplyCommitted),
+    (database::Mistake::CommitsTheIdSeparately, Rule::ApplyCommitted),
+    (database::Mistake::CommitsWithoutTheId, Rule::Reopen),
+    (database::Mistake::KeepsItsCache, Rule::SnapshotState),
+    (database::Mistake::RunsNoTasks, Rule::Progress),
 ];
 
 fn with<T>(mistake: Mistake, check: impl FnOnce() -> T) -> T {
@@ -94,6 +107,35 @@ fn a_scripted_case_finds_each_mistake_with_a_durable_replica_under_its_rule() {
 }
 
 #[test]
+fn a_correct_host_of_a_state_on_disk_passes() -> Result<(), Failure> {
+    conformance::check::<DatabaseHost>()
+}
+
+#[test]
+fn a_scripted_case_finds_each_mistake_with_a_state_on_disk_under_its_rule() {
+    let found = DATABASE_MISTAKES.map(|(mistake, _)| {
+        database::MISTAKE.set(Some(mistake));
+        let result = conformance::cases().try_for_each(conformance::check_case::<DatabaseHost>);
+        database::MISTAKE.set(None);
+        (mistake, result.err().map(|failure| failure.rule))
+    });
+    assert_eq!(found, DATABASE_MISTAKES.map(|(mistake, rule)| (mistake, Some(rule))));
+}
+
+#[test]
+fn the_glue_of_the_key_value_store_has_at_most_300_lines() {
+    let sources = [
+        include_str!("../examples/kv_store/store.rs"),
+        include_str!("../examples/kv_store/log.rs"),
+        include_str!("../examples/kv_store/network.rs"),
+        include_str!("../examples/kv_store/host.rs"),
+    ];
+    let is_code = |line: &&str| !line.trim().is_empty() && !line.trim().starts_with("//");
+    let lines = sources.iter().flat_map(|source| source.lines()).filter(is_code).count();
+    assert!(lines <= 300, "{lines} lines");
+}
+
+#[test]
 fn the_guide_shows_the_real_report_and_the_number_of_cases() {
     let guide =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/embedding-core.md")).unwrap();
@@ -140,6 +182,7 @@ proptest! {
     fn correct_hosts_pass_any_steps(numbers in prop::collection::vec(any::<u32>(), 0..300)) {
         let steps: Vec<Step> = numbers.into_iter().map(Step::from_number).collect();
         conformance::check_steps::<MemoryHost>(&steps)?;
+        conformance::check_steps::<DatabaseHost>(&steps)?;
         conformance::check_steps::<BareHost>(&steps)?;
     }
 }

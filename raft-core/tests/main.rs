@@ -13,6 +13,7 @@ mod contract;
 mod doubt;
 mod durable;
 mod figure2;
+mod members;
 mod membership;
 mod operators;
 mod properties;

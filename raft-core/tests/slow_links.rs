@@ -1,17 +1,32 @@
 //! Durable replicas on links with a limited rate and a delay.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use raft_core::durable::{DurableReplica, Output, Packet, Record, RestoreError, Settings, StateMachine};
+use raft_core::durable::{
+    DiskMachine, DurableReplica, Export, Flush, Import, Output, Packet, Record, RestoreError, Settings,
+    StateMachine, Task,
+};
 use raft_core::{Configuration, LogId, NodeId, Term, Time};
 
 const MB: u64 = 1_000_000;
 
 /// A command is a number of bytes, by which the state grows.
 #[derive(Default)]
-struct Heap(u64);
+struct Heap(u64, Imported);
+
+/// The bytes of an import.
+#[derive(Clone, Default)]
+struct Imported(Arc<AtomicU64>);
+
+thread_local! {
+    /// The number of calls to `Heap::snapshot`.
+    static SNAPSHOTS: Cell<u64> = const { Cell::new(0) };
+}
 
 impl StateMachine for Heap {
     type Command = u64;
@@ -22,6 +37,7 @@ impl StateMachine for Heap {
     }
 
     fn snapshot(&self) -> Vec<u8> {
+        SNAPSHOTS.set(SNAPSHOTS.get() + 1);
         vec![0; self.0 as usize]
     }
 
@@ -33,6 +49,47 @@ impl StateMachine for Heap {
     fn command_bytes(bytes: &u64) -> usize {
         *bytes as usize
     }
+}
+
+impl DiskMachine for Heap {
+    fn applied(&self) -> LogId {
+        LogId::ZERO
+    }
+
+    fn flush(&mut self) -> Flush {
+        Box::new(|| Ok(()))
+    }
+
+    fn export(&mut self, chunk_bytes: usize) -> Export {
+        let bytes = self.0 as usize;
+        Box::new((0..bytes).step_by(chunk_bytes).map(move |at| Ok(vec![0; chunk_bytes.min(bytes - at)])))
+    }
+
+    fn import(&mut self) -> Box<dyn Import> {
+        self.1 = Imported::default();
+        Box::new(self.1.clone())
+    }
+
+    fn imported(&mut self) {
+        self.0 = self.1.0.load(Ordering::Relaxed);
+    }
+}
+
+impl Import for Imported {
+    fn write(&mut self, chunk: &[u8]) -> Result<(), RestoreError> {
+        self.0.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn commit(&mut self, _: LogId) -> Result<(), RestoreError> {
+        Ok(())
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Place {
+    Memory,
+    Disk,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -66,20 +123,29 @@ struct Group {
     /// By the time of arrival, and then in the order of sending.
     in_flight: BTreeMap<(Time, u64), Packet<u64>>,
     sent_bytes: u64,
+    /// How long `Heap::snapshot` takes, and until when each replica is busy with it.
+    pause: Duration,
+    busy_until: [Time; 3],
+    /// The tasks of the third replica, while its disk is stalled.
+    stalled: Option<Vec<Task>>,
+    refusals: u64,
 }
 
 impl Group {
     fn new(command_bytes: u64) -> Self {
-        Self::with_settings(command_bytes, &Settings::default())
+        Self::with_settings(command_bytes, &Settings::default(), Place::Memory)
     }
 
-    fn with_settings(command_bytes: u64, settings: &Settings) -> Self {
+    fn with_settings(command_bytes: u64, settings: &Settings, place: Place) -> Self {
         let records = [1, 2, 3].map(|node| Record::format(NodeId::new(node), node.into()));
         let founders = Configuration::new(records.iter().map(Record::replica)).unwrap();
         let open = |record: Record<u64>| {
             let seed = record.replica().node.as_u64();
-            DurableReplica::open([record], Heap::default(), &founders, settings.clone(), seed, Time::ZERO)
-                .unwrap()
+            let open = match place {
+                Place::Memory => DurableReplica::open,
+                Place::Disk => DurableReplica::open_on_disk,
+            };
+            open([record], Heap::default(), &founders, settings.clone(), seed, Time::ZERO).unwrap()
         };
 
         let mut group = Self {
@@ -91,6 +157,10 @@ impl Group {
             free_at: BTreeMap::new(),
             in_flight: BTreeMap::new(),
             sent_bytes: 0,
+            pause: Duration::ZERO,
+            busy_until: [Time::ZERO; 3],
+            stalled: None,
+            refusals: 0,
         };
         group.run_for(200);
         group
@@ -108,8 +178,29 @@ impl Group {
         group
     }
 
+    /// A group whose third replica needs a snapshot of `state_bytes`, and is about to return over `links`.
+    fn needing_snapshot(state_bytes: u64, settings: &Settings, place: Place, links: Links) -> Self {
+        let mut group = Self::with_settings(state_bytes, settings, place);
+        group.isolated = Some(2);
+        group.propose();
+        group.run_for(120_000);
+        group.replicas[0].take_snapshot();
+        group.run_for(100);
+
+        group.isolated = None;
+        group.links = links;
+        group.command_bytes = 8;
+        group
+    }
+
+    /// The time at which a replica can handle an input.
+    fn clock(&self, at: usize) -> Time {
+        self.now.max(self.busy_until[at])
+    }
+
     fn propose(&mut self) {
-        self.replicas[0].propose(self.now, self.command_bytes, 0);
+        let now = self.clock(0);
+        self.replicas[0].propose(now, self.command_bytes, 0);
     }
 
     fn send(&mut self, from: usize, packet: Packet<u64>) {
@@ -126,30 +217,47 @@ impl Group {
 
         let Links { megabits, round_trip_ms, is_shared } = self.links;
         let megabits = if is_shared { 2 * megabits } else { megabits };
+        let now = self.clock(from);
         let free_at = self.free_at.entry((from, (!is_shared).then_some(packet.to()))).or_default();
-        *free_at = self.now.max(*free_at).after(Duration::from_micros(8 * bytes / megabits));
+        *free_at = now.max(*free_at).after(Duration::from_micros(8 * bytes / megabits));
 
         let arrives_at = free_at.after(Duration::from_millis(round_trip_ms) / 2);
         self.in_flight.insert((arrives_at, self.sent_bytes), packet);
     }
 
+    /// Returns whether the replica had an output.
+    fn carry_out_next(&mut self, at: usize) -> bool {
+        let began = self.clock(at);
+        SNAPSHOTS.set(0);
+        let output = self.replicas[at].poll();
+        let now = began.after(self.pause * SNAPSHOTS.get() as u32);
+        self.busy_until[at] = now;
+
+        match output {
+            Some(Output::Write(write)) => {
+                let Ok(receipt) = write.store(|_| Ok::<(), Infallible>(()));
+                self.replicas[at].stored(now, receipt);
+            }
+            Some(Output::Task(task)) => match self.stalled.as_mut().filter(|_| at == 2) {
+                Some(stalled) => stalled.push(task),
+                None => self.replicas[at].finished(now, task.run()),
+            },
+            Some(Output::Send(packet)) => self.send(at, packet),
+            Some(Output::Proposal { outcome, .. }) => self.refusals += u64::from(outcome.done().is_none()),
+            Some(_) => {}
+            None => return false,
+        }
+        true
+    }
+
     /// Handles the outputs of all replicas, and then the next packet or deadline.
     fn step(&mut self) {
         for at in 0..self.replicas.len() {
-            while let Some(output) = self.replicas[at].poll() {
-                match output {
-                    Output::Write(write) => {
-                        let Ok(receipt) = write.store(|_| Ok::<(), Infallible>(()));
-                        self.replicas[at].stored(self.now, receipt);
-                    }
-                    Output::Send(packet) => self.send(at, packet),
-                    _ => {}
-                }
-            }
+            while self.carry_out_next(at) {}
         }
 
-        let (deadline, at) =
-            (0..3).filter_map(|at| Some((self.replicas[at].next_deadline()?, at))).min().unwrap();
+        let deadline_of = |at: usize| Some((self.replicas[at].next_deadline()?.max(self.busy_until[at]), at));
+        let (deadline, at) = (0..3).filter_map(deadline_of).min().unwrap();
         let Some(next) = self.in_flight.first_entry().filter(|next| next.key().0 <= deadline) else {
             self.now = self.now.max(deadline);
             return self.replicas[at].tick(self.now);
@@ -159,7 +267,9 @@ impl Group {
         let ends = [packet.sender().node, packet.to()].map(|node| node.as_u64() as usize - 1);
         self.now = arrives_at;
         if self.isolated.is_none_or(|at| !ends.contains(&at)) {
-            self.replicas[ends[1]].receive(self.now, packet);
+            let now = self.clock(ends[1]);
+            self.replicas[ends[1]].receive(now, packet);
+            self.replicas[ends[1]].tick(now);
         }
     }
 
@@ -231,26 +341,83 @@ fn a_snapshot_arrives_while_many_small_commands_are_applied() {
     let mut settings = Settings::default();
     settings.snapshot_interval = 100;
     settings.max_retained_entries = 1_000;
-    let mut group = Group::with_settings(4 * MB, &settings);
-    group.isolated = Some(2);
-    group.propose();
-    group.run_for(120_000);
-    group.replicas[0].take_snapshot();
+    settings.max_retained_bytes = 10_000;
 
-    // The snapshot takes over 3 s, during which the group applies over 3,000 commands.
-    group.isolated = None;
-    group.links = Links { megabits: 10, ..FAST };
-    group.command_bytes = 8;
-    let before = group.sent_bytes;
-    let end = group.now.after(Duration::from_secs(6));
-    while group.now < end {
-        (0..100).for_each(|_| group.propose());
-        group.run_for(50);
+    for place in [Place::Memory, Place::Disk] {
+        // The snapshot takes over 3 s, during which the group applies over 3,000 commands.
+        let mut group = Group::needing_snapshot(4 * MB, &settings, place, Links { megabits: 10, ..FAST });
+        let before = group.sent_bytes;
+        let end = group.now.after(Duration::from_secs(6));
+        while group.now < end {
+            (0..100).for_each(|_| group.propose());
+            group.run_for(50);
+        }
+
+        let [leader, _, laggard] = [0, 1, 2].map(|at| group.replicas[at].applied());
+        assert!(
+            leader.as_u64() > 6_000 && leader.since(laggard) <= 200,
+            "{place:?}: {laggard:?} of {leader:?}"
+        );
+        assert!(group.sent_bytes - before < 5 * MB, "{place:?}: {} bytes", group.sent_bytes - before);
     }
+}
 
-    let [leader, _, laggard] = [0, 1, 2].map(|at| group.replicas[at].applied());
-    assert!(leader.as_u64() > 6_000 && leader.since(laggard) <= 200, "{laggard:?} of {leader:?}");
-    assert!(group.sent_bytes - before < 5 * MB, "{} bytes", group.sent_bytes - before);
+#[test]
+fn a_state_on_disk_arrives_without_waste() {
+    for links in slow_links() {
+        Group::needing_snapshot(3 * MB, &Settings::default(), Place::Disk, links)
+            .assert_completes(3 * MB, 3 * MB);
+    }
+}
+
+#[test]
+fn a_snapshot_fills_a_link_with_a_delay() {
+    // With one chunk for each round trip, these would take 49 s and 7.5 s.
+    for (chunk_bytes, state_bytes, megabits, round_trip_ms, millis) in
+        [(1 << 10, 5 * MB, 1_000, 10, 1_200), (1 << 20, 40 * MB, 100, 100, 4_200)]
+    {
+        for place in [Place::Memory, Place::Disk] {
+            let mut settings = Settings::default();
+            settings.options.max_append_bytes = chunk_bytes;
+            let links = Links { megabits, round_trip_ms, is_shared: false };
+
+            let mut group = Group::needing_snapshot(state_bytes, &settings, place, links);
+            let took = group.run_until(|group| group.replicas[2].stale_state().0 == state_bytes);
+            assert!(took < Duration::from_millis(millis), "{took:?} on {links:?} for {place:?}");
+        }
+    }
+}
+
+#[test]
+fn a_download_waits_for_a_stalled_disk_with_few_bytes_in_memory() {
+    let mut group = Group::needing_snapshot(60 * MB, &Settings::default(), Place::Disk, FAST);
+    let before = group.sent_bytes;
+    group.stalled = Some(Vec::new());
+    group.run_for(60_000);
+    assert!(group.sent_bytes - before < 20 * MB, "{} bytes", group.sent_bytes - before);
+
+    for task in group.stalled.take().unwrap() {
+        group.replicas[2].finished(group.now, task.run());
+    }
+    group.assert_completes(60 * MB, 50 * MB);
+}
+
+#[test]
+fn a_slow_snapshot_causes_no_election() {
+    for millis in [600, 1_200, 5_000] {
+        let mut settings = Settings::default();
+        settings.snapshot_interval = 1_000;
+        let mut group = Group::with_settings(0, &settings, Place::Memory);
+        group.pause = Duration::from_millis(millis);
+
+        for _ in 0..10 {
+            (0..1_000).for_each(|_| group.propose());
+            group.run_for(2 * millis + 500);
+        }
+        assert!(group.replicas.iter().all(|replica| replica.raft().log().before().index.as_u64() > 8_000));
+        assert!(group.replicas.iter().all(|replica| replica.raft().hard_state().term == Term::new(1)));
+        assert_eq!(group.refusals, 0);
+    }
 }
 
 #[test]

@@ -18,6 +18,8 @@ pub(crate) struct Nodes {
     pub(crate) running: BTreeMap<u64, DurableReplica<History>>,
     /// The nodes that have refused a packet of another group.
     pub(crate) foreign: BTreeSet<u64>,
+    /// The nodes that have learned of their removal, in order.
+    pub(crate) removed: Vec<u64>,
     pub(crate) network: Option<Network>,
     /// Stands in for the random numbers of a real host.
     formatted: u128,
@@ -95,6 +97,7 @@ impl Nodes {
                     Output::Send(packet) => packets.push(packet),
                     Output::Read { state, .. } => self.last_read = state.ok().cloned(),
                     Output::ForeignPacket { .. } => _ = self.foreign.insert(*node),
+                    Output::Removed => self.removed.push(*node),
                     _ => {}
                 }
             }

@@ -111,6 +111,14 @@ pub(super) const ALL: &[(&str, &[Step])] = &[
         Propose(1, 2), Run(300), Snapshot(2), Tear(2, 3), Restart(2),
         Propose(1, 2), Run(300), Snapshot(2), Tear(2, 4), Restart(2),
     ]),
+    ("commands while a snapshot is read", &[
+        Campaign(1),
+        Crash(3), Propose(1, 40), Run(6000), Snapshot(1), Run(0),
+        // The leader offers the snapshot, and applies more commands before node 3 requests the first chunk.
+        Restart(3), Hold(3), Run(100), Deliver(3), Run(0), Propose(1, 2), Run(0),
+        Heal, Run(1000),
+    ]),
+    ("a crash at each step of an installation", &INSTALLATIONS),
     ("a node that joins later", &[
         Campaign(1), Propose(1, 3), Run(0), Snapshot(1), Run(0),
         Join, Run(1000),
@@ -125,6 +133,48 @@ pub(super) const ALL: &[(&str, &[Step])] = &[
     ]),
     ("a long log", &LONG_LOG),
 ];
+
+/// The most writes from a node's start until it has installed a snapshot of a few chunks.
+const INSTALLATION_WRITES: usize = 8;
+
+/// The steps for one crash in [`INSTALLATIONS`].
+const INSTALLATION_STEPS: usize = 12 + 2 * INSTALLATION_WRITES;
+
+/// Node 3 needs a snapshot again and again. Each time, its disk gets one write or one operation further before a crash.
+const INSTALLATIONS: [Step; 2 + 3 * INSTALLATION_WRITES * INSTALLATION_STEPS] = {
+    let mut steps = [Run(0); 2 + 3 * INSTALLATION_WRITES * INSTALLATION_STEPS];
+    steps[0] = Campaign(1);
+    steps[1] = Propose(1, 17);
+
+    let mut crash = 0;
+    while crash < 3 * INSTALLATION_WRITES {
+        let (_, rest) = steps.split_at_mut(2 + crash * INSTALLATION_STEPS);
+        let (lagging, rest) = rest.split_at_mut(8);
+        lagging.copy_from_slice(&[
+            Crash(3),
+            Propose(1, 1),
+            Run(6000),
+            Snapshot(1),
+            Run(0),
+            Restart(3),
+            Stall(3),
+            Run(0),
+        ]);
+
+        let mut write = 0;
+        while write < crash / 3 {
+            rest[2 * write] = Sync(3);
+            rest[2 * write + 1] = Run(100);
+            write += 1;
+        }
+
+        let ending = rest.split_at_mut(2 * INSTALLATION_WRITES).1.split_at_mut(4).0;
+        let power_cut = if crash % 3 == 0 { Crash(3) } else { Tear(3, (crash % 3) as u8) };
+        ending.copy_from_slice(&[power_cut, Heal, Restart(3), Run(2000)]);
+        crash += 1;
+    }
+    steps
+};
 
 /// Commits 300 commands one by one, so that neither the log indexes nor the numbers of the writes fit into a byte.
 /// Node 3 is down, and catches up before the restart that ends every history.

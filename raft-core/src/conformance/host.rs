@@ -32,7 +32,8 @@ pub trait Host: Sized {
     fn handle(&mut self, now: Time, input: Input<Self::Packet>);
 
     /// Finishes the oldest write in progress, or several writes, and reports that to the replica. Returns `false` if no
-    /// write was in progress. The suite then calls [`Host::poll`].
+    /// write was in progress. The suite then calls [`Host::poll`]. For a state on disk, each
+    /// [`Task`](crate::durable::Task) counts as a write.
     ///
     /// The suite delays this call to play a slow disk. If your host finishes each write at once, always return `false`.
     fn sync(&mut self, now: Time) -> bool;
