@@ -22,6 +22,7 @@ import bench_compaction  # noqa: E402
 import bench_costs  # noqa: E402
 import bench_cuts  # noqa: E402
 import bench_jobs  # noqa: E402
+import bench_kv_store  # noqa: E402
 import bench_links  # noqa: E402
 import bench_moves  # noqa: E402
 import bench_network  # noqa: E402
@@ -122,6 +123,7 @@ def main():
     words.add_argument("--at-scale", type=int, metavar="N", help="only measure the loads of a large deployment, in N rounds; see below")
     words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start, --topics, --jobs, --scheduled, --cuts or --at-scale: also measure the program flotilla in DIR")
     words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
+    words.add_argument("--kv-store", type=int, metavar="N", help="only measure raft-core's example kv_store with 2 GB times --scale, in N rounds; needs root")
     words.add_argument("--slow-syncs", type=int, metavar="N", help="only measure the slowest write while all syncs take 0.1 to 0.8 s, in N rounds")
     words.add_argument(
         "--network", type=int, metavar="N", help="only produce over limited links, beside Apache Kafka and plain TCP, in N rounds; needs root, Java and Maven"
@@ -188,6 +190,9 @@ def main():
     if given.moves:
         say(machine)
         return bench_moves.measure(given.moves, given.mbit or [10, 100, 400], given.parts)
+    if given.kv_store:
+        say(machine)
+        return print(bench_kv_store.measure(given.kv_store, given.scale))
     if given.slow_syncs:
         say(machine)
         return print(bench_slow_syncs.measure(given.slow_syncs))

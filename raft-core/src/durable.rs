@@ -11,6 +11,9 @@
 //!    altered or forged.
 //! 4. **Call [`DurableReplica::tick`]** at [`DurableReplica::next_deadline`].
 //!
+//! For a state in your own database, implement [`DiskMachine`], open the replica with [`DurableReplica::open_on_disk`],
+//! and also run each [`Task`].
+//!
 //! With the feature `serde`, records and packets implement `Serialize` and `Deserialize`.
 //!
 //! # Example: a counter that survives a restart
@@ -80,16 +83,17 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! The example `udp_list` is a complete program with a file, UDP and threads. The example `backup_and_restore` founds a
-//! group from existing data, and recovers from a lost majority with [`salvage()`].
+//! The example `udp_list` is a complete program with a file, UDP and threads, and `kv_store` is a service with its state in
+//! redb. The example `backup_and_restore` founds a group from existing data, and recovers from a lost majority with
+//! [`salvage()`].
 //!
 //! # Limits
 //!
-//! - The state, its latest snapshot and the log since that snapshot are in memory. A snapshot is written as one record,
-//!   and later writes wait for that record.
+//! - The log since the latest snapshot is in memory. The snapshot of a [`StateMachine`] is in memory too, and is written as
+//!   one record. Later writes wait for that record.
 //! - A follower refuses proposals and reports the leader. The follower does not forward them.
-//! - A client that repeats a command after [`Outcome::Unknown`] may get the command applied twice. Give such commands
-//!   an id, and let the state machine skip an id that it has seen.
+//! - A client that repeats a command after [`Outcome::Unknown`] may get the command applied twice. To prevent that,
+//!   keep [`Sessions`](crate::Sessions) in the state.
 //! - If a stored record is damaged, the replica cannot repair it. Format the storage again, and replace the old voter
 //!   with [`DurableReplica::change_membership`].
 //! - Groups of these replicas never sleep.

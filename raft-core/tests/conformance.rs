@@ -40,7 +40,7 @@ const DATABASE_MISTAKES: [(database::Mistake, Rule); 9] = [
     (database::Mistake::DoesNotSyncFlushes, Rule::Reopen),
     (database::Mistake::FlushesTheIdSeparately, Rule::ApplyCommitted),
     (database::Mistake::ExportsTheLiveState, Rule::SnapshotState),
-    (database::Mistake::KeepsAnUnfinishedImport, Rule::SnapshotState),
+    (database::Mistake::KeepsAnUnfinishedImport, Rule::ApplyCommitted),
     (database::Mistake::DeletesTheStateBeforeTheCommit, Rule::ApplyCommitted),
     (database::Mistake::CommitsTheIdSeparately, Rule::ApplyCommitted),
     (database::Mistake::CommitsWithoutTheId, Rule::Reopen),

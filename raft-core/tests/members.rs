@@ -172,6 +172,22 @@ fn a_founder_with_another_first_state_than_its_leader_is_fenced() {
     assert_eq!(faults(&founded_with([&[7, 8], &[8, 7], &[7, 8]])), [None; 3]);
 }
 
+/// Also collects why `from` is fenced.
+fn carry(
+    from: &mut DurableReplica<impl Machine<Command = u64>>,
+    to: &mut DurableReplica<impl Machine<Command = u64>>,
+    causes: &mut Vec<String>,
+) {
+    while let Some(output) = from.poll() {
+        match output {
+            Output::Write(write) => from.stored(Time::ZERO, write.store(|_| Ok::<(), ()>(())).unwrap()),
+            Output::Send(packet) => to.receive(Time::ZERO, through_postcard(packet).unwrap()),
+            Output::Fenced { cause, .. } => causes.extend(cause.map(|cause| cause.to_string())),
+            _ => {}
+        }
+    }
+}
+
 #[test]
 fn a_node_of_another_version_does_not_join() {
     let mut records = first_record();
@@ -186,19 +202,14 @@ fn a_node_of_another_version_does_not_join() {
             .unwrap();
     drain(&mut joiner, &mut Vec::new());
 
-    leader.tick(leader.next_deadline().unwrap());
-    while let Some(output) = leader.poll() {
-        if let Output::Send(packet) = output {
-            joiner.receive(Time::ZERO, through_postcard(packet).unwrap());
-        }
+    let mut causes = Vec::new();
+    for _ in 0..3 {
+        leader.tick(leader.next_deadline().unwrap());
+        carry(&mut leader, &mut joiner, &mut causes);
+        carry(&mut joiner, &mut leader, &mut causes);
     }
-
-    let cause = std::iter::from_fn(|| match joiner.poll()? {
-        Output::Fenced { cause, .. } => Some(cause.map(|cause| cause.to_string())),
-        _ => Some(None),
-    });
     assert_eq!(
-        Vec::from_iter(cause.flatten()),
+        causes,
         [
             "the leader has version 2 of the state machine, in memory, but this node has version 1 of the state machine, \
           in memory"

@@ -3,6 +3,7 @@
 import itertools
 import socket
 import time
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
@@ -14,9 +15,9 @@ RAMP_SECONDS = 2
 WITHIN = 60
 
 
-def bytes_per_second(network: Network, seconds: float) -> float:
-    """The sum of all connections."""
-    pairs = list(itertools.permutations(network.machines, 2))
+def bytes_per_second(network: Network, seconds: float, pairs: Sequence[tuple[int, int]] = ()) -> float:
+    """The sum of all connections. Each of `pairs` is a sender and a receiver; the default is all pairs."""
+    pairs = pairs or list(itertools.permutations(network.machines, 2))
 
     with ExitStack() as stack, ThreadPoolExecutor(2 * len(pairs)) as threads:
         ends = [tuple(map(stack.enter_context, _connect(network, *pair))) for pair in pairs]

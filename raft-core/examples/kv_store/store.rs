@@ -78,7 +78,8 @@ impl DiskMachine for Store {
 
     fn flush(&mut self) -> Flush {
         self.flushing = Arc::new(std::mem::take(&mut self.changes));
-        let (database, changes) = (Arc::clone(&self.database), Arc::clone(&self.flushing));
+        let database = Arc::clone(&self.database);
+        let changes = Arc::clone(&self.flushing);
         Box::new(move || write(&database, PAIRS, &changes))
     }
 
