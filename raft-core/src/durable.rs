@@ -83,14 +83,14 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! The example `udp_list` is a complete program with a file, UDP and threads, and `kv_store` is a service with its state in
-//! redb. The example `backup_and_restore` founds a group from existing data, and recovers from a lost majority with
-//! [`salvage()`].
+//! The example `udp_list` is a complete program with a file, UDP and threads, and `kv_store` is a service with its
+//! state in redb. The example `backup_and_restore` founds a group from existing data, and recovers from a lost majority
+//! with [`salvage()`].
 //!
 //! # Limits
 //!
-//! - The log since the latest snapshot is in memory. The snapshot of a [`StateMachine`] is in memory too, and is written as
-//!   one record. Later writes wait for that record.
+//! - The log since the latest snapshot is in memory. The snapshot of a [`StateMachine`] is in memory too, and is
+//!   written as one record. Later writes wait for that record.
 //! - A follower refuses proposals and reports the leader. The follower does not forward them.
 //! - A client that repeats a command after [`Outcome::Unknown`] may get the command applied twice. To prevent that,
 //!   keep [`Sessions`](crate::Sessions) in the state.

@@ -210,10 +210,8 @@ fn a_node_of_another_version_does_not_join() {
     }
     assert_eq!(
         causes,
-        [
-            "the leader has version 2 of the state machine, in memory, but this node has version 1 of the state machine, \
-          in memory"
-        ]
+        ["the leader has version 2 of the state machine, in memory, \
+             but this node has version 1 of the state machine, in memory"]
     );
 }
 
@@ -266,6 +264,33 @@ fn a_voter_that_was_down_learns_of_its_removal_from_a_follower() {
     nodes.open(3, History::default(), &[]);
     nodes.run(5_000);
     assert_eq!(nodes.removed, [3]);
+}
+
+#[test]
+fn a_voter_that_joined_later_learns_of_its_removal_after_a_restart() {
+    let mut nodes = founded_with([&[]; 3]);
+    nodes.format(4);
+    nodes.open(4, History::default(), &[]);
+    nodes.add_member(1, 4);
+    nodes.append(1, 2);
+
+    nodes.running.remove(&4);
+    remove(&mut nodes, 4);
+    nodes.open(4, History::default(), &[]);
+    nodes.run(5_000);
+    assert_eq!(nodes.removed, [4]);
+}
+
+#[test]
+fn a_removed_founder_returns_as_an_observer_with_a_new_disk() {
+    let mut nodes = founded_with([&[7]; 3]);
+    remove(&mut nodes, 3);
+    nodes.format(3);
+    nodes.open(3, History::default(), &[]);
+
+    nodes.running.get_mut(&1).unwrap().add_observer(nodes.now, nodes.disks[&3][0].replica());
+    nodes.run(1_000);
+    assert_eq!(nodes.read(3).unwrap().commands(), [7, 1]);
 }
 
 #[test]

@@ -139,7 +139,8 @@ impl Nodes {
     fn put_batch(&mut self) {
         let client = self.client(&[1, 2, 3, 4]);
         for key in self.keys..self.keys + 16 {
-            // A leader may lose its office on a busy machine. This client alone writes the key, so it may repeat the put.
+            // A leader may lose its office on a busy machine. This client alone writes the key, so it may repeat the
+            // put.
             let put = || client.put(&key.to_string(), &[key; 20_000]);
             put().or_else(|_| put()).unwrap();
         }

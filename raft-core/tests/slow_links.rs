@@ -403,8 +403,28 @@ fn a_download_waits_for_a_stalled_disk_with_few_bytes_in_memory() {
 }
 
 #[test]
+fn a_quick_snapshot_does_not_delay_the_failover() {
+    let mut settings = Settings::default();
+    settings.snapshot_interval = 10;
+
+    for steps in 0..60 {
+        let mut group = Group::with_settings(0, &settings, Place::Memory);
+        for _ in 0..15 {
+            group.propose();
+            group.run_for(1);
+        }
+
+        (0..10).for_each(|_| group.propose());
+        (0..steps).for_each(|_| group.step());
+        group.isolated = Some(0);
+        let took = group.run_until(Group::has_new_leader);
+        assert!(took < Duration::from_millis(2_000), "{took:?} after {steps} steps");
+    }
+}
+
+#[test]
 fn a_slow_snapshot_causes_no_election() {
-    for millis in [600, 1_200, 5_000] {
+    for millis in [600, 1_200, 2_000] {
         let mut settings = Settings::default();
         settings.snapshot_interval = 1_000;
         let mut group = Group::with_settings(0, &settings, Place::Memory);

@@ -39,7 +39,7 @@ pub(super) fn run(
     thread::spawn(move || network::listen(&listener, &requests));
     let receipts = events.clone();
     let stored = move |write: Write<Command>| Event::Stored(write.store(|record| log::store(&log, &record)));
-    thread::spawn(move || queue.into_iter().try_for_each(|write| receipts.send(stored(write))));
+    thread::spawn(move || queue.into_iter().for_each(|write| _ = receipts.send(stored(write))));
 
     let started = Instant::now();
     let now = || Time::ZERO.after(started.elapsed());
@@ -49,7 +49,7 @@ pub(super) fn run(
                 Output::Write(write) => writes.send(write)?,
                 Output::Task(task) => {
                     let events = events.clone();
-                    thread::spawn(move || events.send(Event::Finished(task.run())));
+                    thread::spawn(move || _ = events.send(Event::Finished(task.run())));
                 }
                 Output::Send(packet) => {
                     let Some(&address) = addresses.get(&packet.to()) else { continue };

@@ -138,7 +138,7 @@ pub(super) const ALL: &[(&str, &[Step])] = &[
 const INSTALLATION_WRITES: usize = 7;
 
 /// The steps for one crash in [`INSTALLATIONS`].
-const INSTALLATION_STEPS: usize = 14 + 2 * INSTALLATION_WRITES;
+const INSTALLATION_STEPS: usize = 16 + 2 * INSTALLATION_WRITES;
 
 /// Node 3 needs a snapshot again and again. Each time, its disk gets one write or one operation further before a crash.
 const INSTALLATIONS: [Step; 2 + 3 * INSTALLATION_WRITES * INSTALLATION_STEPS] = {
@@ -149,9 +149,9 @@ const INSTALLATIONS: [Step; 2 + 3 * INSTALLATION_WRITES * INSTALLATION_STEPS] = 
     let mut crash = 0;
     while crash < 3 * INSTALLATION_WRITES {
         let (_, rest) = steps.split_at_mut(2 + crash * INSTALLATION_STEPS);
-        // After its restart, node 3 applies this command again, so a damaged state shows.
-        let (applying, rest) = rest.split_at_mut(2);
-        applying.copy_from_slice(&[Propose(1, 1), Run(200)]);
+        // After its restart, node 3 applies the first of these commands again, so a damaged state shows.
+        let (applying, rest) = rest.split_at_mut(4);
+        applying.copy_from_slice(&[Propose(1, 1), Run(200), Propose(1, 1), Run(200)]);
 
         let (lagging, rest) = rest.split_at_mut(8);
         lagging.copy_from_slice(&[

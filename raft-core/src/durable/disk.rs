@@ -32,8 +32,8 @@ pub trait DiskMachine: Machine {
     /// The replica applies further commands meanwhile. A flush never runs beside another flush or beside an [`Import`].
     fn flush(&mut self) -> Flush;
 
-    /// Returns the chunks of the state as it is now, for example from a read transaction. Commands that are applied after
-    /// this call must not show in the chunks.
+    /// Returns the chunks of the state as it is now, for example from a read transaction. Commands that are applied
+    /// after this call must not show in the chunks.
     ///
     /// Each chunk crosses the network in one packet, so it should have about `chunk_bytes`. The replica drops the
     /// iterator when the peer no longer needs it.

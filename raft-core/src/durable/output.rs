@@ -24,8 +24,8 @@ pub enum Output<'a, M: Machine, R> {
     Write(Write<M::Command>),
     /// Send this packet. The packet may leave at once, and may get lost.
     Send(Packet<M::Command>),
-    /// Run this task on any thread, and pass its result to [`DurableReplica::finished`](super::DurableReplica::finished).
-    /// Only a replica with a state on disk has tasks.
+    /// Run this task on any thread, and pass its result to
+    /// [`DurableReplica::finished`](super::DurableReplica::finished). Only a replica with a state on disk has tasks.
     Task(Task),
     /// The answer to [`DurableReplica::propose`](super::DurableReplica::propose).
     Proposal {
@@ -52,8 +52,8 @@ pub enum Output<'a, M: Machine, R> {
     RoleChanged(SoftState),
     /// The membership in the entry at this index is committed.
     MembershipCommitted(LogIndex),
-    /// The group has committed a membership without this replica, so the host may stop. A voter that was down during its
-    /// removal learns this from the first member that it reaches.
+    /// The group has committed a membership without this replica, so the host may stop. A voter that was down during
+    /// its removal learns this from the first member that it reaches.
     Removed,
     /// The transfer of leadership to this node failed.
     TransferAborted(NodeId),

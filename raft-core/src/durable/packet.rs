@@ -9,8 +9,8 @@ use crate::entry::Entry;
 use crate::id::{LogId, LogIndex, NodeId, ReplicaId, Term};
 use crate::message::Message;
 
-/// The lower bits of an offset count the bytes of a snapshot, and the upper bits number a leader's exports. Two exports of
-/// the same state may differ, so their chunks must not be mixed.
+/// The lower bits of an offset count the bytes of a snapshot, and the upper bits number a leader's exports. Two exports
+/// of the same state may differ, so their chunks must not be mixed.
 const BYTE_BITS: u32 = 44;
 
 /// A message from one replica to another, with everything that the receiver needs.

@@ -88,8 +88,8 @@ pub(super) enum Start {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Image {
     pub(super) snapshot: Snapshot,
-    /// Before the first entry, only a founder has a state: see [`Version::V2`]. In place of a state on disk, these bytes are the
-    /// fingerprint of the first state, or later the index that the database must have reached.
+    /// Before the first entry, only a founder has a state: see [`Version::V2`]. In place of a state on disk, these
+    /// bytes are the fingerprint of the first state, or later the index that the database must have reached.
     pub(super) state: Vec<u8>,
 }
 

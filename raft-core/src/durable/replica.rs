@@ -57,11 +57,13 @@ pub struct DurableReplica<M: Machine, R = u64> {
     pending_bytes: u64,
     /// The last leader that this replica has followed. Chunks have no label, so only the chunks of this leader count.
     leader: Option<ReplicaId>,
-    /// Whether a committed membership has contained this replica since it last reported its removal.
+    /// Whether a membership has contained this replica since it last reported its removal.
     was_member: bool,
     writer: Writer,
     snapshots: Snapshots,
     pause: Pause,
+    /// The time from the beginning of the last pause until the next input.
+    last_pause: Option<Duration>,
     download: Option<Download>,
     transfers: Transfers,
     congestion: Option<Congestion>,

@@ -35,8 +35,8 @@ pub fn salvage<M: StateMachine>(
     Ok(apply_after(LogIndex::ZERO, &recovered, machine))
 }
 
-/// Like [`salvage()`], for a state on disk. This changes the database, so work on a copy. Afterwards, flush the state and
-/// set [`DiskMachine::applied`] to [`LogId::ZERO`], because the new group begins with a new log.
+/// Like [`salvage()`], for a state on disk. This changes the database, so work on a copy. Afterwards, flush the state
+/// and set [`DiskMachine::applied`] to [`LogId::ZERO`], because the new group begins with a new log.
 ///
 /// # Errors
 /// See [`OpenError`].

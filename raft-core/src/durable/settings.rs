@@ -11,8 +11,8 @@ pub struct Settings {
     /// The options of the core. [`Options::max_append_bytes`] also limits the part of a snapshot in one packet.
     pub options: Options,
     /// The replica takes a snapshot when it has applied this many entries since the last snapshot, and those
-    /// entries are at least half as large as that snapshot. A state on disk is flushed instead, whatever its size. At least 1.
-    /// Default 10,000.
+    /// entries are at least half as large as that snapshot. A state on disk is flushed instead, whatever its size. At
+    /// least 1. Default 10,000.
     pub snapshot_interval: u64,
     /// The replica also takes a snapshot when it has applied this many bytes since the last snapshot, or as many bytes as that
     /// snapshot has, if they are more. [`StateMachine::command_bytes`](super::StateMachine::command_bytes) gives the size of a

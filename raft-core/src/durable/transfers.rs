@@ -100,7 +100,8 @@ impl Transfers {
             || link.measured.is_some_and(|it| it.time_for(bytes) < options.election_timeout)
     }
 
-    /// A peer requests a chunk, so the earlier chunks have arrived. If the request `is_repeated`, the later ones are lost.
+    /// A peer requests a chunk, so the earlier chunks have arrived. If the request `is_repeated`, the later ones are
+    /// lost.
     pub(super) fn chunk_requested(&mut self, now: Time, peer: NodeId, offset: u64, is_repeated: bool) {
         if let Some(link) = self.0.get_mut(&peer) {
             link.acknowledge(

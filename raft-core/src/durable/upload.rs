@@ -1,8 +1,8 @@
 //! A leader sends a snapshot to one peer, with several chunks in flight.
 //!
-//! The peer requests the offset of the next byte that it lacks, which acknowledges all earlier bytes. A repeated request
-//! means that a chunk was lost. The number of chunks in flight grows while the chunks do not wait in a queue, so that a
-//! transfer fills its link without delaying the heartbeats.
+//! The peer requests the offset of the next byte that it lacks, which acknowledges all earlier bytes. A repeated
+//! request means that a chunk was lost. The number of chunks in flight grows while the chunks do not wait in a queue,
+//! so that a transfer fills its link without delaying the heartbeats.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -177,7 +177,8 @@ impl Upload {
         }
     }
 
-    /// Lends the export to a task, if the queue is running low. Also returns the offset and the number of chunks to read.
+    /// Lends the export to a task, if the queue is running low. Also returns the offset and the number of chunks to
+    /// read.
     pub(super) fn take_export(&mut self) -> Option<(Export, u64, usize)> {
         let Source::Export(export) = &mut self.source else { return None };
         let count = (2 * self.window).checked_sub(self.queue.len()).filter(|count| *count > 0)?;

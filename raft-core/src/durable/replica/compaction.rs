@@ -9,8 +9,13 @@ use crate::durable::transfers::Congestion;
 use crate::id::{LogId, LogIndex, Time};
 use crate::message::Snapshot;
 
-/// A state in memory is encoded and decoded on the replica's thread. The peers must not take that pause for a failure of
-/// the leader, and the replica must not take it for the silence of its peers.
+/// A snapshot may take so many times as long as the last one.
+const MARGIN: u32 = 4;
+/// A state machine encodes at least 10 MB a second.
+const SLOWEST_BYTE_NANOS: u64 = 100;
+
+/// A state in memory is encoded and decoded on the replica's thread. The peers must not take that pause for a failure
+/// of the leader, and the replica must not take it for the silence of its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pause {
     None,
@@ -24,11 +29,11 @@ pub(super) enum Pause {
 
 impl<M: Machine, R> DurableReplica<M, R> {
     /// Takes a snapshot without waiting for [`Settings::snapshot_interval`](crate::durable::Settings), and shortens the
-    /// log. The next write is then a checkpoint. For a state on disk, both follow when the task that flushes the state has
-    /// finished.
+    /// log. The next write is then a checkpoint. For a state on disk, both follow when the task that flushes the state
+    /// has finished.
     ///
-    /// Does nothing if no entry was applied since the last snapshot, if the replica does not know the voters yet, or if a
-    /// task is writing to the state.
+    /// Does nothing if no entry was applied since the last snapshot, if the replica does not know the voters yet, or if
+    /// a task is writing to the state.
     pub fn take_snapshot(&mut self) {
         let Some(snapshot) = self.next_snapshot() else { return };
 
@@ -54,12 +59,23 @@ impl<M: Machine, R> DurableReplica<M, R> {
             return;
         }
 
-        if self.backing.disk().is_none() && self.raft.peers().next().is_some() {
+        let pause = self.longest_pause();
+        let is_noticed = pause > self.settings.options.election_timeout / 2;
+        if is_noticed && self.backing.disk().is_none() && self.raft.peers().next().is_some() {
             self.pause = Pause::Announced;
-            self.announce(self.settings.request_timeout);
+            self.announce(pause);
         } else {
             self.take_snapshot();
         }
+    }
+
+    /// How long the next snapshot may take. If the leader dies meanwhile, the failover takes that much longer.
+    fn longest_pause(&self) -> Duration {
+        let bytes = self.applied_bytes.saturating_add(self.snapshots.latest().state.len() as u64);
+        let by_size = Duration::from_nanos(bytes.saturating_mul(SLOWEST_BYTE_NANOS));
+
+        let last = self.last_pause.unwrap_or(self.settings.options.election_timeout);
+        by_size.max(last.saturating_mul(MARGIN))
     }
 
     pub(super) fn take_announced_snapshot(&mut self) {
@@ -76,6 +92,7 @@ impl<M: Machine, R> DurableReplica<M, R> {
             Pause::Announced => self.pause = Pause::Due,
             Pause::Since(began) if self.now > began => {
                 self.pause = Pause::None;
+                self.last_pause = Some(self.now.since(began));
                 if self.now.since(began) > self.settings.options.heartbeat_interval {
                     self.congestion.get_or_insert(Congestion::new(began)).prolong(self.now, Duration::ZERO);
                 }

@@ -1,9 +1,9 @@
 //! The tasks of a state on disk: flushes, exports and imports.
 //!
 //! The database and the records are two stores, and a crash can come between their writes. The database always goes
-//! first, and the checkpoint follows. So after a restart the state may be ahead of the log, which is harmless: the state
-//! contains only committed commands, and the replica skips those when the log has caught up. A state that is behind the
-//! checkpoint has lost data, and does not open.
+//! first, and the checkpoint follows. So after a restart the state may be ahead of the log, which is harmless: the
+//! state contains only committed commands, and the replica skips those when the log has caught up. A state that is
+//! behind the checkpoint has lost data, and does not open.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

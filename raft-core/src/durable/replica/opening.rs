@@ -2,6 +2,7 @@
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::iter::once;
 
 use super::compaction::Pause;
 use super::on_disk::Disk;
@@ -25,12 +26,13 @@ use crate::rng::Rng;
 impl<M: StateMachine, R> DurableReplica<M, R> {
     /// Opens a replica from all records in its storage, oldest first. A new storage contains only [`Record::format`].
     ///
-    /// - `machine` is the state before the first command, and must be equal on all founders. A founder stores that state at its
-    ///   first start, and every later member receives the state from its leader. So a group can begin with existing data.
-    /// - `founders` are the first voters of the group, and must be equal on all founders. A founder stores the list at its
-    ///   first start. A replica that is not in the list waits until a leader adds it, so you can pass the same list on
-    ///   every node and at every start. A storage that already belongs to a [group](Self::group) ignores the list. So
-    ///   does a replica without entries as soon as a leader adds it, so a new member may also get the list of the
+    /// - `machine` is the state before the first command, and must be equal on all founders. A founder stores that
+    ///   state at its first start, and every later member receives the state from its leader. So a group can begin with
+    ///   existing data.
+    /// - `founders` are the first voters of the group, and must be equal on all founders. A founder stores the list at
+    ///   its first start. A replica that is not in the list waits until a leader adds it, so you can pass the same list
+    ///   on every node and at every start. A storage that already belongs to a [group](Self::group) ignores the list.
+    ///   So does a replica without entries as soon as a leader adds it, so a new member may also get the list of the
     ///   present members.
     /// - `seed` varies the election timeouts. Use a random number.
     ///
@@ -57,8 +59,8 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
 }
 
 impl<M: DiskMachine, R> DurableReplica<M, R> {
-    /// Like [`DurableReplica::open`], for a state in the host's own database. The replica applies only the commands after
-    /// [`DiskMachine::applied`]. The host must run each [`Output::Task`](crate::durable::Output::Task).
+    /// Like [`DurableReplica::open`], for a state in the host's own database. The replica applies only the commands
+    /// after [`DiskMachine::applied`]. The host must run each [`Output::Task`](crate::durable::Output::Task).
     ///
     /// If the group has several founders, each founder reads its whole first state once, to compare it with the others.
     ///
@@ -121,8 +123,11 @@ impl<M: Machine, R> DurableReplica<M, R> {
         let membership = image.snapshot.membership.clone();
         let has_first_state = last == LogIndex::ZERO && version.has_first_state();
         let is_compared = has_first_state && membership.voters().voters().len() > 1;
-        Self {
-            was_member: membership.is_member(replica),
+        let mut memberships = once(&membership).chain(restored.memberships.iter().map(|(_, it)| it));
+        let was_member = memberships.any(|it| it.is_member(replica));
+
+        let mut opened = Self {
+            was_member,
             raft: Raft::new(replica, membership, settings.options.clone(), restored, seed, now),
             settings,
             now,
@@ -137,6 +142,7 @@ impl<M: Machine, R> DurableReplica<M, R> {
             writer,
             snapshots: Snapshots::new(image),
             pause: Pause::None,
+            last_pause: None,
             download: None,
             transfers: Transfers::default(),
             congestion: None,
@@ -144,7 +150,9 @@ impl<M: Machine, R> DurableReplica<M, R> {
             proposals: Proposals::new(),
             reads: Reads::new(),
             outputs: VecDeque::new(),
-        }
+        };
+        opened.check_membership();
+        opened
     }
 }
 

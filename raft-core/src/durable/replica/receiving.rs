@@ -70,8 +70,8 @@ impl<M: Machine, R> DurableReplica<M, R> {
         matches!(append.memberships.first(), Some((LogIndex::ZERO, founders)) if !founders.is_voter(self.raft.me()))
     }
 
-    /// Why this replica would reach another state than its leader. A founder can tell from the append that begins the log, and
-    /// any other replica from the offer of its first snapshot.
+    /// Why this replica would reach another state than its leader. A founder can tell from the append that begins the
+    /// log, and any other replica from the offer of its first snapshot.
     fn mismatch(&self, leaders: Kind, message: &Message) -> Option<String> {
         let own = self.backing.kind();
 

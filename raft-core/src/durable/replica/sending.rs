@@ -82,7 +82,7 @@ impl<M: Machine, R> DurableReplica<M, R> {
         else {
             return false;
         };
-        self.raft.membership().replicas().all(|member| member.node != peer || member == founder)
+        self.raft.membership().replicas().any(|member| member == founder)
     }
 
     /// Lets a new member begin with a snapshot, because the log does not contain the first state.
