@@ -112,6 +112,13 @@ fn a_correct_host_of_a_state_on_disk_passes() -> Result<(), Failure> {
 }
 
 #[test]
+fn a_founder_that_is_added_again_before_its_first_entry_keeps_its_founders() -> Result<(), Failure> {
+    let steps = [Step::Isolate(2), Step::Campaign(3), Step::Remove(2), Step::Run(960)];
+    conformance::check_steps::<MemoryHost>(&steps)?;
+    conformance::check_steps::<DatabaseHost>(&steps)
+}
+
+#[test]
 fn a_scripted_case_finds_each_mistake_with_a_state_on_disk_under_its_rule() {
     let found = DATABASE_MISTAKES.map(|(mistake, _)| {
         database::MISTAKE.set(Some(mistake));

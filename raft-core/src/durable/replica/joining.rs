@@ -35,12 +35,14 @@ impl<M: Machine, R> DurableReplica<M, R> {
     /// another group.
     pub(super) fn is_invited_elsewhere(&self, label: Label, message: &Message) -> bool {
         let Message::Append(append) = message else { return false };
-        let is_other_group = self.group().is_some_and(|own| Some(own) != label.group());
+        // A true founder may be removed and added again before it has an entry. It keeps its first state.
+        let is_misled = match self.group() {
+            Some(own) => Some(own) != label.group(),
+            None => has_voters(&self.snapshots.latest().snapshot),
+        };
         let mut learners = append.memberships.iter().flat_map(|(_, membership)| membership.learners());
 
-        self.is_empty()
-            && (is_other_group || has_voters(&self.snapshots.latest().snapshot))
-            && learners.any(|learner| learner.replica == self.raft.me())
+        self.is_empty() && is_misled && learners.any(|learner| learner.replica == self.raft.me())
     }
 
     /// Drops the identity and the founders, so that this replica can neither campaign nor refuse its leader. Waits for
