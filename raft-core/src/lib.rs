@@ -201,8 +201,8 @@
 //!
 //! # Features
 //!
-//! - `serde`: `Serialize` and `Deserialize` for ids, messages, memberships, hard state, entries, and the records and
-//!   packets of [`durable`]. Deserialized values are checked.
+//! - `serde`: `Serialize` and `Deserialize` for ids, messages, memberships, hard state, entries, [`Sessions`], and
+//!   the records and packets of [`durable`]. Deserialized values are checked.
 //! - `conformance`: the test suite for hosts. The suite needs `std`, so enable the feature in `[dev-dependencies]`.
 //!
 //! The crate is `no_std` with `alloc`, and builds for targets such as `thumbv7em-none-eabi` and
@@ -239,6 +239,7 @@ mod replica_id_serde;
 mod rng;
 mod role;
 mod runs;
+mod sessions;
 mod stack;
 
 pub use effect::{
@@ -265,3 +266,4 @@ pub use raft::transfer::TransferError;
 pub use raft::{Raft, Restored};
 pub use replica::{Envelope, Event, Replica};
 pub use runs::{RunsError, TermRun, TermRuns};
+pub use sessions::{ClientRequest, RequestTooOld, SessionId, Sessions};

@@ -141,7 +141,6 @@ mod runtime;
 pub mod sans_io;
 mod schema;
 mod send_queue;
-mod sessions;
 mod side_file;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
@@ -166,13 +165,13 @@ pub use node::{Health, OpenGroupError, Release};
 pub use offline::migrate_log::migrate_log;
 pub use offline::verify_log::verify_log;
 pub use outcome::{Refusal, RequestError, UnknownReason};
+pub use raft_core::{ClientRequest, RequestTooOld, SessionId, Sessions};
 pub use recover::recover_log;
 pub use runtime::{
     Connection, Connector, Cut, DiskGroup, FoundLog, Group, IncomingConnection, Leadership, Listener,
     NodeBuilder, NodeConfig, NodeHandle, Remote, StartError,
 };
 pub use schema::SchemaError;
-pub use sessions::{ClientRequest, RequestTooOld, SessionId, Sessions};
 pub use state_machine::StateMachine;
 pub use tls::certificates::{Certificates, Trust};
 pub use versions::{Downgraded, Stored};

@@ -1,11 +1,7 @@
 //! Request ids for clients outside the cluster (thesis §6.3).
-//!
-//! The [table of the nodes](crate::machine::dedup) cannot serve such clients: it forgets an origin silently, which is
-//! safe only because a node's retries end with its process.
 
-use std::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
+use alloc::collections::BTreeMap;
+use core::fmt;
 
 const DEFAULT_SESSIONS: u32 = 4_096;
 const DEFAULT_ANSWERS: u32 = 8;
@@ -16,33 +12,28 @@ const DEFAULT_ANSWERS: u32 = 8;
 /// A client first opens a session with a command, and then numbers its requests.
 ///
 /// ```
-/// # use raft_core::LogId;
-/// use raft_net::{ClientRequest, RequestTooOld, SessionId, Sessions, StateMachine};
-/// # use serde::{Deserialize, Serialize};
+/// use raft_core::{ClientRequest, RequestTooOld, SessionId, Sessions};
 ///
-/// #[derive(Clone, Default, Serialize, Deserialize)]
+/// #[derive(Default)]
 /// struct Account {
 ///     sessions: Sessions<u64>,
 ///     balance: u64,
 /// }
 ///
-/// #[derive(Serialize, Deserialize)]
 /// enum Command {
 ///     Open { random: u64 },
 ///     Deposit(ClientRequest, u64),
 /// }
 ///
-/// #[derive(Debug, PartialEq, Serialize, Deserialize)]
+/// #[derive(Debug, PartialEq)]
 /// enum Answer {
 ///     Opened(SessionId),
 ///     Balance(Result<u64, RequestTooOld>),
 /// }
 ///
-/// impl StateMachine for Account {
-///     type Command = Command;
-///     type Answer = Answer;
-///
-///     fn apply(&mut self, _: LogId, command: Command) -> Answer {
+/// impl Account {
+///     /// Call this method from the `apply` of your state machine.
+///     fn execute(&mut self, command: Command) -> Answer {
 ///         match command {
 ///             Command::Open { random } => Answer::Opened(self.sessions.open(random)),
 ///             Command::Deposit(request, amount) => Answer::Balance(self.sessions.apply(request, || {
@@ -54,7 +45,7 @@ const DEFAULT_ANSWERS: u32 = 8;
 /// }
 ///
 /// # let mut account = Account::default();
-/// # let mut submit = |command| account.apply(LogId::ZERO, command);
+/// # let mut submit = |command| account.execute(command);
 /// let Answer::Opened(session) = submit(Command::Open { random: 4711 }) else { unreachable!() };
 /// let request = ClientRequest { session, sequence: 1 };
 /// assert_eq!(submit(Command::Deposit(request, 20)), Answer::Balance(Ok(20)));
@@ -63,15 +54,15 @@ const DEFAULT_ANSWERS: u32 = 8;
 ///
 /// The table has a limit on its sessions, and on the answers of each. A new session evicts the session that was idle
 /// for longest, and a new answer evicts the session's answer with the lowest sequence. The table needs no clock, so all
-/// replicas evict alike.
+/// replicas evict alike. With the feature `serde`, the table can be serialized as a part of your snapshot.
 ///
 /// # Upgrades
 ///
 /// The stored answers are part of your state. If their type changes, convert them with [`map`](Self::map).
 ///
-/// **Never clear the table in [`upgrade_state`](crate::StateMachine::upgrade_state).** The replicas take their
-/// snapshots at different entries, and an empty table refuses the requests after the snapshot, although they were
-/// acknowledged. After three deposits of 10, three replicas can end with the balances 10, 20 and 30.
+/// **Never clear the table when you convert an older snapshot**, for example in `raft-net`'s `upgrade_state`. The
+/// replicas take their snapshots at different entries, and an empty table refuses the requests after the snapshot,
+/// although they were acknowledged. After three deposits of 10, three replicas can end with the balances 10, 20 and 30.
 ///
 /// # Shards
 ///
@@ -83,9 +74,10 @@ const DEFAULT_ANSWERS: u32 = 8;
 ///
 /// # A state on disk
 ///
-/// A [`DiskMachine`](crate::DiskMachine) would have to write the whole table in each transaction. Store one row for
-/// each session instead, and change that row in the transaction of the request. The example `sqlite` does so.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A state in a database would have to write the whole table in each transaction. Store one row for each session
+/// instead, and change that row in the transaction of the request. The example `sqlite` of `raft-net` does so.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Sessions<A> {
     max_sessions: u32,
     max_answers: u32,
@@ -96,7 +88,8 @@ pub struct Sessions<A> {
     by_use: BTreeMap<u64, u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Session<A> {
     random: u64,
     last_use: u64,
@@ -106,14 +99,16 @@ struct Session<A> {
 }
 
 /// What [`Sessions::open`] gives to a client. The id is no secret, and does not authenticate the client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct SessionId {
     number: u64,
     random: u64,
 }
 
 /// The id of a request. The client keeps the id over all retries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ClientRequest {
     /// The client's session.
     pub session: SessionId,
@@ -123,16 +118,30 @@ pub struct ClientRequest {
 
 /// The table no longer knows whether a request was applied. It is not applied now, but an earlier attempt may have
 /// been.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum RequestTooOld {
     /// The session was closed or evicted.
-    #[error("the session has ended: open another one, and check whether the request was applied")]
     SessionEnded,
     /// Later requests of the session have evicted the answer.
-    #[error("the answer to this request is no longer stored: check whether the request was applied")]
     AnswerEvicted,
 }
+
+impl fmt::Display for RequestTooOld {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::SessionEnded => {
+                "the session has ended: open another one, and check whether the request was applied"
+            }
+            Self::AnswerEvicted => {
+                "the answer to this request is no longer stored: check whether the request was applied"
+            }
+        })
+    }
+}
+
+impl core::error::Error for RequestTooOld {}
 
 impl<A> Default for Sessions<A> {
     /// A table for 4,096 sessions with 8 answers each.
@@ -161,10 +170,10 @@ impl<A> Sessions<A> {
     /// answers at once. An evicted request gets [`RequestTooOld`], also after the limits have risen again, so it is
     /// never applied twice.
     ///
-    /// **Call this method in [`StateMachine::apply`](crate::StateMachine::apply), for a command of its own**, and keep
-    /// the limits of the initial state. Every replica then changes the limits at the same entry. In
-    /// [`upgrade_state`](crate::StateMachine::upgrade_state), each replica would change them at its own snapshot, and
-    /// a replica could apply a request that the others refuse.
+    /// **Call this method in your state machine's `apply`, for a command of its own**, and keep the limits of the
+    /// initial state. Every replica then changes the limits at the same entry. If the conversion of an older snapshot
+    /// changed the limits, each replica would change them at its own snapshot, and a replica could apply a request that
+    /// the others refuse.
     pub fn set_limits(&mut self, sessions: u32, answers: u32) {
         self.max_sessions = sessions.max(1);
         self.max_answers = answers.max(1);
@@ -175,15 +184,14 @@ impl<A> Sessions<A> {
         }
     }
 
-    /// Converts the stored answers, and keeps the sessions, the limits and the order of eviction. Use this method in
-    /// [`upgrade_state`](crate::StateMachine::upgrade_state) and
-    /// [`downgrade_state`](crate::StateMachine::downgrade_state).
+    /// Converts the stored answers, and keeps the sessions, the limits and the order of eviction. Use this method to
+    /// convert a snapshot between two versions, for example in `raft-net`'s `upgrade_state` and `downgrade_state`.
     ///
     /// `convert` must return the answer that the other version stores when it applies the same command. The example
-    /// `upgrade` is a whole program.
+    /// `upgrade` of `raft-net` is a whole program.
     ///
     /// ```
-    /// use raft_net::{ClientRequest, Sessions};
+    /// use raft_core::{ClientRequest, Sessions};
     ///
     /// #[derive(Clone, Debug, PartialEq)]
     /// struct Receipt {
@@ -197,7 +205,7 @@ impl<A> Sessions<A> {
     ///
     /// let mut new = old.map(|balance| Receipt { balance, fee: 0 });
     /// assert_eq!(new.apply(request, || unreachable!())?, Receipt { balance: 20, fee: 0 });
-    /// # Ok::<(), raft_net::RequestTooOld>(())
+    /// # Ok::<(), raft_core::RequestTooOld>(())
     /// ```
     #[must_use]
     pub fn map<B>(self, mut convert: impl FnMut(A) -> B) -> Sessions<B> {
@@ -274,7 +282,7 @@ impl<A> Sessions<A> {
         let session = self.sessions.get_mut(&id.number).filter(|session| session.random == id.random)?;
 
         self.uses += 1;
-        self.by_use.remove(&std::mem::replace(&mut session.last_use, self.uses));
+        self.by_use.remove(&core::mem::replace(&mut session.last_use, self.uses));
         self.by_use.insert(self.uses, id.number);
         Some(session)
     }
@@ -298,6 +306,9 @@ impl<A> Session<A> {
 
 #[cfg(test)]
 mod tests {
+    use alloc::string::ToString;
+    use alloc::vec;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -364,6 +375,23 @@ mod tests {
         }
 
         assert_eq!(used(|number| number).map(|number| number.to_string()), used(|number| number.to_string()));
+    }
+
+    /// Snapshots and logs of `raft-net` contain these bytes.
+    #[test]
+    fn the_stored_bytes_stay_as_they_are() {
+        let mut sessions = Sessions::with_limits(5, 1);
+        let session = sessions.open(7);
+        for sequence in [10, 11] {
+            sessions.apply(request(session, sequence), || 20 + sequence).unwrap();
+        }
+
+        let table = [5, 1, 3, 1, 1, 7, 3, 1, 10, 1, 11, 31, 1, 3, 1];
+        assert_eq!(postcard::to_allocvec(&sessions).unwrap(), table);
+        assert_eq!(postcard::from_bytes(&table), Ok(sessions));
+
+        let others = (request(session, 9), RequestTooOld::SessionEnded, RequestTooOld::AnswerEvicted);
+        assert_eq!(postcard::to_allocvec(&others).unwrap(), [1, 7, 9, 0, 1]);
     }
 
     proptest! {
