@@ -157,7 +157,8 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + Sync + 'st
     /// that needs the log. The default returns `None` for all commands.
     ///
     /// Only the leader calls it, between two commands and on their thread. Keep it short, because the group's next
-    /// command waits for it. A panic refuses the query, and the member goes on.
+    /// command waits for it. Waiting queries and commands alternate, and the leader drops a query whose caller has
+    /// timed out. A panic refuses the query, and the member goes on.
     fn query(&self, command: Self::Command) -> Option<Self::Answer> {
         let _ = command;
         None

@@ -170,7 +170,7 @@ impl Node {
             group.check_damage(&mut self.host, now, &self.wal);
             group.ask_for_entries(&mut self.host, now, &self.wal, can_repair);
             group.care_for_states(&mut self.host, now, &self.wal, limits.snapshot_interval, room);
-            group.begin_queries(&mut self.host);
+            group.begin_queries(&mut self.host, now);
 
             let mut moved = group.apply(&mut self.host, now, &self.wal, limits::APPLY_BYTES);
             group.roll_early(&self.host, &mut self.wal, room);

@@ -1,9 +1,9 @@
 //! The [remote queries](super::remote_queries) that wait at a leader.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_core::{LogIndex, ReadId};
+use raft_core::{LogIndex, ReadId, Time};
 
 use crate::request::{Origin, RequestId};
 
@@ -14,8 +14,10 @@ const HELD_BYTES_MAX: usize = 4 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct RemoteQueries {
     by_read: BTreeMap<ReadId, Held>,
-    requests: BTreeSet<(Origin, u64)>,
+    by_request: BTreeMap<(Origin, u64), ReadId>,
     bytes: usize,
+    /// The last applied entry when the worker last got queries.
+    pub(super) ran_at: LogIndex,
 }
 
 #[derive(Debug)]
@@ -24,6 +26,8 @@ pub(super) struct Held {
     pub(super) command: Bytes,
     /// The entry that must be applied first. `None` until a majority has confirmed the leader.
     pub(super) index: Option<LogIndex>,
+    /// When the last copy of the query arrived.
+    pub(super) asked_at: Time,
 }
 
 impl Held {
@@ -41,20 +45,24 @@ impl RemoteQueries {
         self.bytes > HELD_BYTES_MAX
     }
 
-    pub(super) fn contains(&self, request: RequestId) -> bool {
-        self.requests.contains(&(request.origin, request.sequence))
+    pub(super) fn get_mut(&mut self, request: RequestId) -> Option<&mut Held> {
+        self.by_read.get_mut(self.by_request.get(&(request.origin, request.sequence))?)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (ReadId, &Held)> {
+        self.by_read.iter().map(|(read, held)| (*read, held))
     }
 
     pub(super) fn add(&mut self, read: ReadId, held: Held) {
         self.bytes += held.bytes();
-        self.requests.insert((held.request.origin, held.request.sequence));
+        self.by_request.insert((held.request.origin, held.request.sequence), read);
         self.by_read.insert(read, held);
     }
 
     pub(super) fn take(&mut self, read: ReadId) -> Option<RequestId> {
         let held = self.by_read.remove(&read)?;
         self.bytes -= held.bytes();
-        self.requests.remove(&(held.request.origin, held.request.sequence));
+        self.by_request.remove(&(held.request.origin, held.request.sequence));
         Some(held.request)
     }
 

@@ -3,6 +3,11 @@
 //! The caller finds the leader, compares the types and resends as it does for a remote command. The leader confirms
 //! that it still leads (ReadIndex, thesis §6.4), waits until it has applied the confirmed entry, and lets its worker
 //! answer. A query has no effect, so it may be answered twice, and any failure is a refusal.
+//!
+//! A caller that still waits repeats its query, so the leader drops a query whose copies have stopped arriving. If the
+//! leader is wrong about that, the next copy counts as a new query.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{GroupId, LogIndex, NodeId, ReadId, Time};
@@ -14,8 +19,11 @@ use crate::node::host::Host;
 use crate::node::peer::note::Note;
 use crate::node::request::held_queries::Held;
 use crate::node::storage::state_work::{Kind, Task};
-use crate::node::{Mutant, Node};
+use crate::node::{Mutant, Node, limits};
 use crate::request::RequestId;
+
+/// A caller that has not repeated its query for this long no longer waits.
+const CALLER_SILENCE: Duration = limits::RESEND_AFTER.saturating_mul(2);
 
 impl Node {
     /// Another node sends a query. If this node accepts the query, the answer is the only reply.
@@ -57,7 +65,8 @@ impl Node {
         if !group.applier.has_worker() {
             return Taken::UnknownCommand;
         }
-        if group.queries.contains(request) {
+        if let Some(held) = group.queries.get_mut(request) {
+            held.asked_at = now;
             return Taken::Appended;
         }
 
@@ -70,7 +79,7 @@ impl Node {
         // The copy releases the connection's read buffer.
         let command = Bytes::copy_from_slice(command);
         let index = self.host.has(Mutant::QueriesWithoutReadIndex).then_some(LogIndex::ZERO);
-        group.queries.add(read, Held { request, command, index });
+        group.queries.add(read, Held { request, command, index, asked_at: now });
 
         group.drain(&mut self.host, now, Vec::new());
         self.ready.insert(id);
@@ -93,20 +102,48 @@ impl Group {
         }
     }
 
-    /// Gives the worker the queries that are ready. They cannot starve the commands, because each later query waits for
-    /// the entries that were committed before it.
-    pub(in crate::node) fn begin_queries(&mut self, host: &mut Host) {
+    /// Gives the worker the queries that are ready. If committed entries wait too, the worker alternates between a run
+    /// of queries and a run of entries.
+    pub(in crate::node) fn begin_queries(&mut self, host: &mut Host, now: Time) {
         if self.queries.is_empty() || !self.applier.is_idle() || self.core.fault().is_some() {
             return;
         }
 
-        let applied =
-            if host.has(Mutant::QueriesBeforeApplying) { self.core.commit() } else { self.applier.applied() };
-        let ready = self.queries.ready(applied);
+        let applied = self.applier.applied();
+        let commit = self.core.commit();
+        if applied == self.queries.ran_at && applied < commit {
+            return;
+        }
+
+        self.drop_abandoned_queries(host, now);
+
+        let visible = if host.has(Mutant::QueriesBeforeApplying) { commit } else { applied };
+        let ready = self.queries.ready(visible);
         if !ready.is_empty()
             && let Some(runner) = self.applier.lend()
         {
+            self.queries.ran_at = applied;
             host.states.request(self.state_purpose(Kind::Work), Task::Query(runner, ready));
+        }
+    }
+
+    /// Drops the queries whose callers no longer wait.
+    fn drop_abandoned_queries(&mut self, host: &mut Host, now: Time) {
+        let mut is_abandoned = |held: &Held| {
+            let caller = held.request.origin.node;
+            if caller == host.id {
+                return host.requests.ticket_of_command(self.id, held.request).is_none();
+            }
+
+            // A copy that is only delayed by a congested link does not count as missing.
+            let due = held.asked_at.after(CALLER_SILENCE);
+            host.peers.get_mut(&caller).is_none_or(|peer| peer.is_reply_lost(now, due))
+        };
+
+        let abandoned = self.queries.iter().filter_map(|(read, held)| is_abandoned(held).then_some(read));
+        for read in abandoned.collect::<Vec<ReadId>>() {
+            self.queries.take(read);
+            self.core.cancel_read(read);
         }
     }
 
