@@ -3,7 +3,7 @@
 use raft_core::{LogId, LogIndex};
 use raft_wal::{Entry, EntryKind, LogReader, ReadError};
 
-use crate::request::open_command;
+use crate::request::{Receipt, open_command};
 use crate::state_machine::{StateMachine, commands};
 
 /// The most bytes of one read.
@@ -23,7 +23,8 @@ pub struct LoggedEntry<C> {
 /// The content of a [`LoggedEntry`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Logged<C> {
-    /// The first entry of a new leader (Raft §8). Rarely, one that lets a leader replace a damaged snapshot.
+    /// An entry without a command, usually the first entry of a new leader (Raft §8). A leader also appends such an
+    /// entry to replace a damaged snapshot, or to free large answers that their callers have received.
     Noop,
     /// The members of the group from here on.
     Membership,
@@ -60,6 +61,7 @@ pub(crate) fn content<M: StateMachine>(entry: &Entry) -> Logged<M::Command> {
     match entry.kind {
         EntryKind::Noop => Logged::Noop,
         EntryKind::Membership => Logged::Membership,
+        EntryKind::Command if Receipt::from_payload(&entry.payload).is_some() => Logged::Noop,
         EntryKind::Command | EntryKind::Batch => open_command(&entry.payload)
             .and_then(|(_, command)| commands::<M>().decode(&command).ok())
             .map_or(Logged::Unreadable, Logged::Command),

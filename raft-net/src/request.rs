@@ -2,7 +2,7 @@
 //!
 //! With the id, every replica recognises a command that arrives twice and applies it once.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +49,31 @@ pub fn open_command(sealed: &Bytes) -> Option<(RequestId, Bytes)> {
     Some((request, sealed.slice(ENVELOPE_BYTES..)))
 }
 
+/// An origin waits for no answer to its commands to one group, up to and including the number `through`.
+///
+/// In the log, a receipt is a command that is too short for a request id: node, boot and `through`, each as a
+/// little-endian `u64`. Versions that know no receipts ignore such a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Receipt {
+    pub(crate) origin: Origin,
+    pub(crate) through: u64,
+}
+
+impl Receipt {
+    pub(crate) fn to_payload(self) -> Vec<u8> {
+        [self.origin.node.as_u64(), self.origin.boot, self.through].map(u64::to_le_bytes).concat()
+    }
+
+    /// `None` for the payload of any other command.
+    pub(crate) fn from_payload(mut payload: &[u8]) -> Option<Self> {
+        let node = NodeId::new(payload.try_get_u64_le().ok()?);
+        let boot = payload.try_get_u64_le().ok()?;
+        let through = payload.try_get_u64_le().ok()?;
+
+        payload.is_empty().then_some(Self { origin: Origin { node, boot }, through })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -60,5 +85,16 @@ mod tests {
         let sealed = seal_command(request, b"deposit");
         assert_eq!(open_command(&sealed), Some((request, Bytes::from_static(b"deposit"))));
         assert_eq!(open_command(&Bytes::from_static(b"short")), None);
+        assert_eq!(Receipt::from_payload(&seal_command(request, b"")), None);
+    }
+
+    #[test]
+    fn a_receipt_is_no_command_for_earlier_versions() {
+        let receipt = Receipt { origin: Origin { node: NodeId::new(7), boot: 9 }, through: 3 };
+        let payload = Bytes::from(receipt.to_payload());
+
+        assert_eq!(payload, b"\x07\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0"[..]);
+        assert_eq!(Receipt::from_payload(&payload), Some(receipt));
+        assert_eq!(open_command(&payload), None);
     }
 }

@@ -31,6 +31,7 @@ mod on_disk;
 mod ordered;
 mod overload;
 mod reads;
+mod receipts;
 mod recover;
 mod recover_offline;
 mod regressions;

@@ -9,8 +9,12 @@ const FORMAT: u8 = 1;
 
 /// The last entry that a [`DiskMachine`](crate::DiskMachine) has applied, and the answers that a retry may still ask for.
 ///
-/// Store the bytes in the same transaction as the changes that they describe. Their size follows the number of commands that
-/// each node had in flight when it last submitted one, not the size of the state. They belong to one replica, so leave them out of snapshots.
+/// Store the bytes in the same transaction as the changes that they describe. They belong to one replica, so leave them
+/// out of snapshots.
+///
+/// The size follows the answers to the commands in flight, not the size of the state. If a node stops submitting, and
+/// its last answers take 4 KiB or more, they leave the checkpoint after about 2 s. The answers of a node that is down
+/// stay until that node returns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "without a stored checkpoint, a restart applies the commands again"]
 pub struct Checkpoint(Vec<u8>);

@@ -8,6 +8,9 @@
 //!
 //! When a node restarts, nothing waits for the answers of its earlier run, and a leader [appends](crate::node::request::unapplied)
 //! no command of that run behind one of the new run. So the table follows the nodes, and not their restarts.
+//!
+//! Each command says which answers its origin has. For an origin that sends no further command, a [`Receipt`] does so.
+//! Replicas of earlier versions ignore receipts, so a receipt must never change which commands are applied.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +20,7 @@ use raft_wal::{Entry, EntryKind};
 use serde::{Deserialize, Serialize};
 
 use crate::machine::Body;
-use crate::request::{Origin, RequestId, open_command};
+use crate::request::{Origin, Receipt, RequestId, open_command};
 use crate::versions::Stored;
 
 /// The most origins remembered. An origin is one run of one node. Beyond this number the origin that was idle for
@@ -26,6 +29,10 @@ pub(crate) const MAX_ORIGINS: usize = 1_024;
 /// Of so many earlier runs of a node, the table keeps the numbers of the commands. A leader of an older version may append a late
 /// copy of one.
 const EARLIER_RUNS: usize = 2;
+/// A receipt costs a log entry, so it must free at least this many bytes.
+const RECEIPT_WORTH_BYTES: usize = 4 << 10;
+/// About what a command takes in the encoded table beside its response.
+const SEQUENCE_BYTES: usize = 4;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Dedup {
@@ -44,6 +51,33 @@ struct Answers {
     by_sequence: BTreeMap<u64, Bytes>,
 }
 
+impl Answers {
+    /// The numbers of the applied commands that follow `below` without a gap.
+    fn consecutive(&self) -> impl Iterator<Item = u64> {
+        let expected = self.below..u64::MAX;
+        self.by_sequence
+            .keys()
+            .zip(expected)
+            .map_while(|(found, expected)| (*found == expected).then_some(expected))
+    }
+
+    /// About how many bytes a receipt for all commands would free.
+    fn releasable_bytes(&self) -> usize {
+        self.by_sequence.values().map(Bytes::len).sum::<usize>() + self.consecutive().count() * SEQUENCE_BYTES
+    }
+
+    /// Drops the responses up to the number `through`. `below` stops at the first gap, because a command in that gap
+    /// may have timed out and still be appended. A replica that has ignored the receipt would apply that command.
+    fn release(&mut self, through: u64) {
+        self.by_sequence.range_mut(..=through).for_each(|(_, response)| *response = Bytes::new());
+
+        if let Some(last) = self.consecutive().take_while(|sequence| *sequence <= through).last() {
+            self.below = last + 1;
+            self.by_sequence = self.by_sequence.split_off(&self.below);
+        }
+    }
+}
+
 /// An entry that was applied.
 #[derive(Debug)]
 pub(crate) struct Applied {
@@ -56,7 +90,7 @@ pub(crate) struct Applied {
 }
 
 /// The content of an entry, and the request if it is a command. `None` for a command that is too short
-/// to hold its request id. No version of this program writes one, and every replica ignores it.
+/// to hold its request id, such as a [`Receipt`]. No state machine sees such a command.
 pub(crate) fn body_of(entry: &Entry) -> Option<(Body, Option<RequestId>)> {
     match entry.kind {
         EntryKind::Noop | EntryKind::Membership => Some((Body::Noop, None)),
@@ -99,7 +133,14 @@ impl Dedup {
     ) -> Result<Applied, E> {
         let index = entry.id.index;
         let (response, request) = match body_of(entry) {
-            None => (Bytes::new(), None),
+            None => {
+                if let Some(Receipt { origin, through }) = Receipt::from_payload(&entry.payload)
+                    && let Some(answers) = self.origins.get_mut(&origin)
+                {
+                    answers.release(through);
+                }
+                (Bytes::new(), None)
+            }
             Some((body, None)) => (apply(entry.id, &body)?, None),
             Some((body, Some(request))) => match self.answer(request) {
                 Some(response) => (response, Some(request)),
@@ -121,6 +162,16 @@ impl Dedup {
             return Some(Bytes::new());
         }
         answers.by_sequence.get(&request.sequence).cloned()
+    }
+
+    /// The receipts that are worth a log entry, each with the index of its origin's last command.
+    pub(crate) fn wanted_receipts(&self) -> impl Iterator<Item = (Receipt, LogIndex)> {
+        let large =
+            self.origins.iter().filter(|(_, answers)| answers.releasable_bytes() >= RECEIPT_WORTH_BYTES);
+        large.filter_map(|(origin, answers)| {
+            let (through, _) = answers.by_sequence.last_key_value()?;
+            Some((Receipt { origin: *origin, through: *through }, answers.last_applied))
+        })
     }
 
     /// Remembers the response to a command applied at `index`.
@@ -164,7 +215,13 @@ impl Dedup {
 
 #[cfg(test)]
 mod tests {
+    use std::convert::Infallible;
+
+    use proptest::prelude::*;
+    use raft_core::Term;
+
     use super::*;
+    use crate::request::seal_command;
 
     fn request(node: u64, sequence: u64, answered_below: u64) -> RequestId {
         RequestId { origin: Origin { node: NodeId::new(node), boot: 1 }, sequence, answered_below }
@@ -179,6 +236,63 @@ mod tests {
         dedup.remember(LogIndex::new(2), request(1, 2, 2), Bytes::from_static(b"two"));
         assert_eq!(dedup.answer(request(1, 1, 1)), Some(Bytes::new()), "nothing waits for it any more");
         assert_eq!(dedup.answer(request(1, 2, 2)), Some(Bytes::from_static(b"two")));
+    }
+
+    /// Applies a command entry. Returns whether the state machine got it.
+    fn apply(dedup: &mut Dedup, payload: impl Into<Bytes>) -> bool {
+        let id = LogId::new(Term::new(1), LogIndex::new(1));
+        let entry = Entry { id, kind: EntryKind::Command, payload: payload.into().into() };
+
+        let mut is_applied = false;
+        let Ok(_) = dedup.apply(&entry, |_, _| {
+            is_applied = true;
+            Ok::<_, Infallible>(Bytes::from_static(b"done"))
+        });
+        is_applied
+    }
+
+    fn receipt(through: u64) -> Receipt {
+        Receipt { origin: request(1, 0, 0).origin, through }
+    }
+
+    #[test]
+    fn many_small_answers_are_worth_a_receipt_once() {
+        let mut dedup = Dedup::default();
+        for sequence in 1..=512 {
+            assert_eq!(dedup.wanted_receipts().count(), 0);
+            apply(&mut dedup, seal_command(request(1, sequence, 1), b""));
+        }
+        assert_eq!(Vec::from_iter(dedup.wanted_receipts()), [(receipt(512), LogIndex::new(1))]);
+
+        assert!(!apply(&mut dedup, receipt(512).to_payload()));
+        assert_eq!(dedup.wanted_receipts().count(), 0);
+        assert_eq!(dedup.encode(Vec::new()), [1, 1, 1, 1, 0x81, 4, 0], "only the number 513 is left");
+    }
+
+    proptest! {
+        /// `earlier` stands for a replica of a version that ignores receipts.
+        #[test]
+        fn receipts_change_neither_which_commands_are_applied_nor_later_answers(
+            entries in prop::collection::vec((0..4_u8, 1..12_u64, 1..6_u64), 0..40),
+        ) {
+            let mut current = Dedup::default();
+            let mut earlier = Dedup::default();
+            let mut released = 0;
+
+            for (kind, sequence, below) in entries {
+                if kind == 0 {
+                    apply(&mut current, receipt(sequence).to_payload());
+                    released = released.max(sequence);
+                } else {
+                    let command = seal_command(request(1, sequence, below.min(sequence)), b"");
+                    prop_assert_eq!(apply(&mut current, command.clone()), apply(&mut earlier, command));
+                }
+
+                for awaited in (released + 1..12).map(|sequence| request(1, sequence, 0)) {
+                    prop_assert_eq!(current.answer(awaited), earlier.answer(awaited));
+                }
+            }
+        }
     }
 
     #[test]

@@ -230,9 +230,14 @@ impl Applier {
 
     /// The response to a command that was applied: see [`Dedup::answer`].
     pub(crate) fn answer(&self, request: RequestId) -> Option<Bytes> {
+        self.dedup()?.answer(request)
+    }
+
+    /// The responses to the applied commands. `None` while the worker is lent.
+    pub(crate) fn dedup(&self) -> Option<&Dedup> {
         match &self.mode {
-            Mode::Inline { dedup, .. } => dedup.answer(request),
-            Mode::Worker { runner, .. } => runner.as_ref()?.dedup().answer(request),
+            Mode::Inline { dedup, .. } => Some(dedup),
+            Mode::Worker { runner, .. } => runner.as_deref().map(Runner::dedup),
         }
     }
 

@@ -72,6 +72,15 @@ pub(crate) struct Versions {
     pub(crate) said: BTreeMap<NodeId, (BootId, Option<u32>)>,
 }
 
+/// When a leader checks for answers that idle nodes have received.
+#[derive(Debug, Default)]
+pub(crate) struct Receipts {
+    /// The last applied entry at the previous check.
+    pub(crate) checked: LogIndex,
+    /// `None` until a further entry is applied.
+    pub(crate) check_at: Option<Time>,
+}
+
 pub(crate) struct Group {
     pub(crate) id: GroupId,
     /// Counts the groups that this node has opened. It tells a group from an earlier one of the same id that was
@@ -118,6 +127,7 @@ pub(crate) struct Group {
     /// On a leader, the commands in the log whose origins need their responses sent.
     pub(crate) remote: BTreeSet<(Origin, u64)>,
     pub(crate) queries: RemoteQueries,
+    pub(crate) receipts: Receipts,
     /// Why the machine or the log has failed, if that has fenced the group.
     pub(crate) failure: Option<String>,
     /// The first voters and the note, which the log was created with.
@@ -177,6 +187,7 @@ impl Group {
             log_syncs: LogSyncs::default(),
             unchecked: Vec::new(),
             queries: RemoteQueries::default(),
+            receipts: Receipts::default(),
             remote: BTreeSet::new(),
             failure: None,
             created,
@@ -228,7 +239,10 @@ impl Group {
         let of_core =
             of_core.map(|at| if self.stretch > 1 || self.is_extended { at.min(recheck_at) } else { at });
 
-        let deadlines = [of_core, self.give_up_at, retry_at, self.snapshots.next_deadline()];
+        // A busy worker has the answers. The group is served anyway when the worker returns.
+        let check_at = self.receipts.check_at.filter(|_| self.applier.is_idle());
+
+        let deadlines = [of_core, self.give_up_at, retry_at, check_at, self.snapshots.next_deadline()];
         deadlines.into_iter().flatten().min()
     }
 

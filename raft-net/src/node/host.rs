@@ -34,7 +34,7 @@ const MAX_LEADERS: usize = 1 << 20;
 pub(crate) struct Host {
     pub(crate) id: NodeId,
     /// See [`Origin::boot`].
-    boot: u64,
+    pub(crate) boot: u64,
     /// Writes for the next round of the log.
     pub(crate) batch: Batch,
     /// Bytes of the entries in `batch`.

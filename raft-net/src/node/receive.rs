@@ -158,6 +158,8 @@ impl Node {
             (Note::NoAnswer { request, why }, _) => self.on_no_answer(from, id, request, why),
             (Note::AnswerAgain { request }, _) => self.on_answer_again(from, id, request),
             (Note::SlowFlush { millis }, _) => self.host.heard_slow_flush(from, millis),
+            (Note::ReceiptRequest(receipt), _) => self.on_receipt_request(from, id, receipt),
+            (Note::Receipt(receipt), _) => self.on_receipt(now, from, id, receipt),
             (Note::TooLarge { request, limit }, _) => self.on_too_large(from, id, request, limit),
         }
     }

@@ -169,6 +169,7 @@ impl Node {
             group.check_machine(&mut self.host, now);
             group.check_damage(&mut self.host, now, &self.wal);
             group.ask_for_entries(&mut self.host, now, &self.wal, can_repair);
+            group.ask_for_receipts(&mut self.host, now);
             group.care_for_states(&mut self.host, now, &self.wal, limits.snapshot_interval, room);
             group.begin_queries(&mut self.host, now);
 

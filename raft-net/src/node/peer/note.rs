@@ -12,7 +12,7 @@ use crate::machine::worker::NoAnswer;
 use crate::node::host::Host;
 use crate::node::peer::inquiry::{Inquiry, Report};
 use crate::node::peer::standing_state::Standing;
-use crate::request::RequestId;
+use crate::request::{Receipt, RequestId};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::node) enum Note<'a> {
@@ -71,6 +71,10 @@ pub(in crate::node) enum Note<'a> {
     NoAnswer { request: RequestId, why: NoAnswer },
     /// To any node: the usual time of the sender's flushes, or 0 if its disk is [slow](super::slow_disks) no more.
     SlowFlush { millis: u32 },
+    /// To a node that has stopped submitting commands: does it still wait for an answer.
+    ReceiptRequest(Receipt),
+    /// The reply to that request, if the receipt is true.
+    Receipt(Receipt),
 }
 
 /// Serde writes a slice byte by byte, which for megabytes would block the node until its peers take it for dead. In
