@@ -5,14 +5,17 @@
 //! lost.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-use raft_core::{GroupId, RoleKind};
+use raft_core::{Configuration, GroupId, RoleKind};
 use raft_net::log_machine::Consistency;
 use raft_net::monitoring::NodeStatus;
+use raft_wal::{Fs, RealFs};
 
 use crate::by_hand::{GROUP, Net};
 use crate::common::{Cluster, add, leader, missing_founders, sum, until};
+use crate::logged_lines::logged_by;
 
 const COMMANDS: usize = 200;
 
@@ -148,4 +151,74 @@ async fn a_founder_that_lost_the_root_group_forms_no_new_one() {
     for node in nodes {
         node.stop().await;
     }
+}
+
+fn with_a_command() -> Net {
+    let mut net = Net::new();
+    net.submit(1, "one ");
+    net.run(Duration::from_millis(500));
+    net
+}
+
+/// Restarts node 3 without connecting it. Returns what the node logs, and whether `verify` finds its disk sound.
+fn restart_alone(net: &mut Net) -> (String, bool) {
+    net.kill(3);
+    let logged = logged_by(|| net.boot(3));
+
+    let fs: Arc<dyn Fs> = Arc::new(RealFs::new());
+    (logged, raft_wal::verify(&fs, &net.dir.path().join("3"), |_| {}).unwrap().is_sound())
+}
+
+/// Lets node 3 catch up, and returns what the nodes log meanwhile.
+fn catch_up(net: &mut Net) -> String {
+    let logged = logged_by(|| {
+        net.open_with(3, None);
+        net.connect_all();
+        net.run(Duration::from_secs(3));
+    });
+
+    assert!(!net.node(3).core(GROUP).unwrap().is_in_doubt());
+    logged
+}
+
+#[test]
+fn a_replica_that_was_removed_and_opened_again_is_not_reported_as_damaged() {
+    let mut net = with_a_command();
+    net.loses = |_| true;
+    let now = net.now;
+    let ticket = net.ticket();
+    net.node(3).remove_group(now, GROUP, ticket);
+    net.settle();
+    net.open_with(3, Some(Configuration::none()));
+    net.settle();
+
+    for _ in 0..2 {
+        let (logged, is_sound) = restart_alone(&mut net);
+        assert!(
+            logged.contains("this replica was removed earlier") && !logged.contains("damage"),
+            "{logged}"
+        );
+        assert!(is_sound);
+    }
+
+    net.loses = |_| false;
+    net.kill(1);
+    net.boot(1);
+    net.open(1);
+    assert!(!catch_up(&mut net).contains("repaired"));
+}
+
+#[test]
+fn a_log_that_damage_has_emptied_is_not_reported_as_removed() {
+    let mut net = with_a_command();
+    net.kill_twice(3);
+    std::fs::remove_dir_all(group_dir(&net.dir.path().join("3"))).unwrap();
+
+    for expected in ["this log is damaged", "this log still lacks entries", "this log still lacks entries"] {
+        let (logged, is_sound) = restart_alone(&mut net);
+        assert!(logged.contains(expected), "{logged}");
+        assert!(!is_sound);
+    }
+
+    assert!(catch_up(&mut net).contains("a leader has repaired the log"));
 }

@@ -4,6 +4,7 @@ mod by_hand;
 mod common;
 mod disk;
 mod gate;
+mod logged_lines;
 
 mod abuse;
 mod addresses;

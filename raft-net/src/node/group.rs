@@ -93,6 +93,8 @@ pub(crate) struct Group {
     give_up_at: Option<Time>,
     /// Whether the log is marked as in doubt. The mark is removed when the core calls the log whole again.
     is_in_doubt: bool,
+    /// Whether the cause of that mark is an earlier removal of this replica, and not damage.
+    pub(super) was_removed: bool,
     /// `Some` while the log has a hole.
     pub(crate) hole_repair: Option<HoleRepair>,
     /// Whether the hole keeps this replica from leading and applying.
@@ -169,6 +171,7 @@ impl Group {
             waiting: Waiting::default(),
             give_up_at: None,
             is_in_doubt,
+            was_removed: false,
             hole_repair: None,
             is_stalled_by_hole: false,
             is_replay_blocked: false,
@@ -254,7 +257,9 @@ impl Group {
         if self.is_in_doubt && !self.core.is_in_doubt() {
             self.is_in_doubt = false;
             host.unpublished.insert(self.id);
-            tracing::info!(group = %self.id, "a leader has repaired the log");
+            if !self.was_removed {
+                tracing::info!(group = %self.id, "a leader has repaired the log");
+            }
             host.batch.repaired(self.id);
         }
 

@@ -197,7 +197,7 @@ impl Node {
         let command_bytes = &mut options.limits.command_bytes;
         *command_bytes = entry_bytes.saturating_sub(ENVELOPE_BYTES).min(*command_bytes);
 
-        recovered.iter().for_each(open::report_damage);
+        recovered.iter().for_each(|state| open::report_damage(state, &wal));
         Self {
             me: ReplicaId::new(options.id, wal.identity().disk),
             host: Host::new(

@@ -167,6 +167,7 @@ impl Node {
 
         group.standings.priority = self.host.priorities.get(&id).copied().unwrap_or(DEFAULT_PRIORITY);
         group.given = given;
+        group.was_removed = self.wal.is_empty_after_removal(id);
         group.keeps_log_after_recovery = keeps_log_after_recovery && id == GroupId::ROOT;
 
         self.joined_at = self.joined_at.or((id == GroupId::ROOT).then_some(now));
@@ -256,8 +257,8 @@ fn newest_state(state: &GroupState) -> Option<LogIndex> {
     state.states.last().map(|state| state.last.index)
 }
 
-/// Logs that a recovered log is damaged, or still waits for a leader to repair it.
-pub(super) fn report_damage(state: &GroupState) {
+/// Logs that a recovered log is damaged, or still waits for a leader to send the entries that it once had.
+pub(super) fn report_damage(state: &GroupState, wal: &Wal) {
     let GroupState { group, doubt, damage, .. } = state;
     let last = state.runs.last_id();
 
@@ -269,7 +270,12 @@ pub(super) fn report_damage(state: &GroupState) {
             "this log is damaged; the replica keeps the intact beginning, and it neither leads nor votes for shorter \
              logs until a leader has repaired it"
         );
+    } else if wal.is_empty_after_removal(*group) {
+        tracing::info!(%group, "this replica was removed earlier, and waits for a leader to send the log again");
     } else if doubt.is_some() {
-        tracing::warn!(%group, %last, "this log was damaged earlier, and no leader has repaired it yet");
+        tracing::warn!(
+            %group, %last,
+            "this log still lacks entries that it had before damage or a removal of the replica, and waits for a leader"
+        );
     }
 }

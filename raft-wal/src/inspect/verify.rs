@@ -126,7 +126,9 @@ pub fn verify(
     let mut files = Vec::new();
     for (group, meta) in present {
         found.groups += 1;
-        if meta.doubt.is_some() {
+        // See `Wal::is_empty_after_removal`.
+        let is_unwritten = meta.log.mark.highest == 0 && meta.states.is_empty();
+        if meta.doubt.is_some() && !is_unwritten {
             let file = check.group_dir(*group, meta).to_path_buf();
             let reason =
                 "entries at the end of this log may be lost, until a leader has repaired it".to_owned();

@@ -329,6 +329,14 @@ impl Wal {
         self.groups.get(&group).and_then(|group| group.doubt)
     }
 
+    /// Whether a group's log is in [doubt](Self::doubt) only because the group was removed from this disk and created
+    /// again. `false` once the log has entries or a state, because the disk does not record the cause of a doubt.
+    pub fn is_empty_after_removal(&self, group: GroupId) -> bool {
+        // Damage always raises the highest sequence number above 0.
+        let group = self.groups.get(&group);
+        group.is_some_and(|group| group.doubt.is_some() && group.end.highest == 0 && group.states.is_empty())
+    }
+
     /// The life that follows `life` of a group.
     fn life_after(&self, group: GroupId, life: u32) -> u32 {
         life.max(self.orphans.get(&group).copied().unwrap_or(0)) + 1
