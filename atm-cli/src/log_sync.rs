@@ -9,6 +9,8 @@ use crate::session::Session;
 
 /// How the line about a sync begins.
 pub const SYNCED: &str = "This ATM has synced its log with the leader";
+/// How that line begins if the returning ATM has won the election.
+pub const SYNCED_AS_LEADER: &str = "This ATM has synced its log and become the leader";
 
 /// How often to ask the node. The status changes with every commit, which would be far more often under load.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -73,10 +75,12 @@ fn sentence(sync: &LogSync) -> String {
         added => clauses.push(format!("{added} entries were added")),
     }
 
+    let synced = if sync.is_leader { SYNCED_AS_LEADER } else { SYNCED };
     match clauses.split_last() {
-        None => format!("{SYNCED}: no entry was missing."),
-        Some((only, [])) => format!("{SYNCED}: {only}."),
-        Some((last, others)) => format!("{SYNCED}: {}, and {last}.", others.join(", ")),
+        None if sync.is_leader => format!("{synced}: no committed entry was missing."),
+        None => format!("{synced}: no entry was missing."),
+        Some((only, [])) => format!("{synced}: {only}."),
+        Some((last, others)) => format!("{synced}: {}, and {last}.", others.join(", ")),
     }
 }
 

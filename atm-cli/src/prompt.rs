@@ -9,8 +9,8 @@ use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, OnceLock};
 
 use reedline::{
-    Color, ExternalPrinter, Prompt, PromptEditMode, PromptHistorySearch, PromptHistorySearchStatus, Reedline,
-    Signal,
+    Color, ExampleHighlighter, ExternalPrinter, Highlighter, Prompt, PromptEditMode, PromptHistorySearch,
+    PromptHistorySearchStatus, Reedline, Signal, StyledText,
 };
 use rustix::termios::{InputModes, LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
@@ -18,6 +18,9 @@ use crate::command::{Command, CommandError, MAX_LINE_BYTES, commands_in};
 use crate::console::Typing;
 use crate::session::Session;
 use crate::warnings;
+
+/// The answer to Ctrl-C on an empty line.
+const HOW_TO_STOP: &str = "Type quit to stop this ATM, or crash to end it as if the power failed.";
 
 /// Whether the prompt has colours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,17 +120,26 @@ impl Editor {
         move || signal.request_repaint()
     }
 
-    /// Reads lines until Ctrl-D, or until `hang_up` becomes true. Ctrl-C clears the line.
+    /// Reads lines until Ctrl-D, or until `hang_up` becomes true. Ctrl-C clears the line, or says how to stop the ATM
+    /// if the line is empty.
     pub fn read(self, typing: &Typing, hang_up: Arc<AtomicBool>) {
         let _type_ahead = TypeAhead::keep();
-        let mut reedline = self.reedline.with_break_signal(hang_up.clone());
+        let shown = ShownLine::default();
+        let mut reedline =
+            self.reedline.with_break_signal(hang_up.clone()).with_highlighter(Box::new(shown.clone()));
+
         while !hang_up.load(Ordering::Relaxed) {
             self.announcer.is_editing.store(true, Ordering::Relaxed);
             let read = reedline.read_line(&self.prompt);
             self.announcer.is_editing.store(false, Ordering::Relaxed);
             let line = match read {
                 Ok(Signal::Success(line)) => line,
-                Ok(Signal::CtrlC) => continue,
+                Ok(Signal::CtrlC) => {
+                    if !shown.has_text.load(Ordering::Relaxed) {
+                        self.announcer.say(HOW_TO_STOP.to_owned());
+                    }
+                    continue;
+                }
                 Ok(_) => return,
                 Err(error) => {
                     tracing::error!(%error, "cannot read the terminal");
@@ -147,6 +159,19 @@ impl Editor {
                 return;
             }
         }
+    }
+}
+
+/// Watches the line that the editor draws. The editor has already cleared its own copy when it reports Ctrl-C.
+#[derive(Clone, Default)]
+struct ShownLine {
+    has_text: Arc<AtomicBool>,
+}
+
+impl Highlighter for ShownLine {
+    fn highlight(&self, line: &str, cursor: usize) -> StyledText {
+        self.has_text.store(!line.trim().is_empty(), Ordering::Relaxed);
+        ExampleHighlighter::default().highlight(line, cursor)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::Read;
 
-use atm_cli::log_sync::SYNCED;
+use atm_cli::log_sync::{SYNCED, SYNCED_AS_LEADER};
 
 use crate::support::{Atms, others, until};
 
@@ -75,6 +75,26 @@ fn a_restarted_atm_says_which_entries_or_snapshot_it_received() {
     until("the leader deletes the entries", || (entry(&atms, leader, "first") > first).then_some(()));
     let expected = format!("it received a snapshot up to entry {first}, and 1 entry was added.");
     assert_eq!(sync_after(&mut atms, away, |atms| atms.spawn(away)), expected);
+}
+
+#[test]
+fn an_atm_that_returns_as_the_leader_says_that_nothing_was_missing() {
+    let (mut atms, leader) = bank();
+    let [stale, current] = others(leader);
+    atms.kill(stale);
+    atms.settle(leader, "deposit alice 1");
+    atms.kill(leader);
+    atms.kill(current);
+
+    // Only `current` has the last deposit, so only `current` can win.
+    let printed = |atms: &Atms| fs::read_to_string(atms.log(current)).unwrap();
+    let line = format!("{SYNCED_AS_LEADER}: no committed entry was missing.\n");
+    assert!(!printed(&atms).contains(SYNCED_AS_LEADER));
+    atms.spawn(current);
+    atms.spawn(stale);
+
+    until("the leader says how it synced", || printed(&atms).contains(&line).then_some(()));
+    assert_eq!(atms.read(stale, "balance alice"), "alice has 51.00");
 }
 
 #[test]

@@ -399,7 +399,7 @@ impl Group {
             host.heard_behind(self.id, term, host.id, self.behind.clone());
             host.leads(self.id);
             self.was_last_leader = true;
-            self.log_syncs.abandon();
+            self.complete_log_sync_as_leader(host);
         } else {
             host.led.remove(&self.id);
 

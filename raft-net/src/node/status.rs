@@ -87,8 +87,8 @@ pub struct Health {
     pub fenced: Option<String>,
     /// Why its last attempt to take a snapshot has failed. Its log grows until one succeeds.
     pub snapshot_failure: Option<String>,
-    /// How this replica last caught up as a follower: after it was opened, after it reconnected to the leader, or after
-    /// the leader overwrote entries or sent a snapshot. Ordinary replication does not change this. `None` until the
+    /// How this replica last caught up: after it was opened, after it reconnected, or after the leader overwrote
+    /// entries or sent a snapshot. Ordinary replication and ordinary elections do not change this. `None` until the
     /// first sync is complete.
     pub last_sync: Option<LogSync>,
 }

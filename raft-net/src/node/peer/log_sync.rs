@@ -21,6 +21,9 @@ pub struct LogSync {
     pub snapshot: Option<LogIndex>,
     /// The last entry of the log after the sync.
     pub last: LogIndex,
+    /// Whether the sync ended because this replica won an election, which proves that its log has all committed
+    /// entries. `last` then excludes the entries of the replica's own term.
+    pub is_leader: bool,
 }
 
 /// The syncs of one replica.
@@ -73,9 +76,15 @@ impl LogSyncs {
         self.begin().snapshot = Some(last);
     }
 
-    /// A replica that becomes the leader has no log to catch up with.
-    pub(in crate::node) fn abandon(&mut self) {
-        self.under_way = None;
+    /// This replica has won an election with a log that ends with `last`, so it has no log to catch up with.
+    pub(super) fn elected(&mut self, last: LogIndex, is_returning: bool) {
+        if is_returning {
+            self.previous_last = last;
+            self.begin();
+        }
+
+        self.under_way.iter_mut().for_each(|sync| sync.is_leader = true);
+        self.complete(last);
     }
 
     fn begin(&mut self) -> &mut LogSync {
@@ -133,6 +142,18 @@ mod tests {
     }
 
     #[test]
+    fn an_election_ends_a_sync_and_begins_none_for_a_replica_that_was_never_away() {
+        let mut syncs = LogSyncs::default();
+        syncs.elected(index(3), false);
+        assert_eq!(syncs.completed(), None);
+
+        syncs.heard_leader(at(0), index(5), true);
+        syncs.elected(index(7), true);
+        let sync = syncs.completed().unwrap();
+        assert_eq!((sync.previous_last, sync.last, sync.is_leader), (index(5), index(7), true));
+    }
+
+    #[test]
     fn ordinary_replication_is_no_sync() {
         let mut syncs = LogSyncs::default();
         syncs.heard_leader(at(0), index(3), false);
@@ -163,6 +184,7 @@ mod tests {
             first_conflict: Some(index(11)),
             snapshot: Some(index(80)),
             last: index(82),
+            is_leader: false,
         };
         assert_eq!(syncs.completed(), Some(second));
     }

@@ -13,6 +13,18 @@ impl Group {
         self.standings.contact < connected_at
     }
 
+    /// Completes the sync of a replica that has just won an election. The replica is returning if it has had no contact
+    /// with a leader since it connected to the other members.
+    pub(in crate::node) fn complete_log_sync_as_leader(&mut self, host: &Host) {
+        let connections = self.others().filter_map(|node| host.peers.get(&node));
+        let is_returning = self.standings.contact < connections.map(|peer| peer.connected_at).min();
+
+        let log = self.core.log();
+        let own_run = log.runs().last().filter(|run| run.term == self.core.hard_state().term);
+        let last = own_run.map_or(log.last_index(), |run| run.first.prev());
+        self.log_syncs.elected(last, is_returning);
+    }
+
     /// Completes the sync if the log has all that the leader has committed. Call it after an append or a request to
     /// sleep, because the offer of a snapshot does not contain the leader's commit index.
     pub(in crate::node) fn complete_log_sync(&mut self) {
