@@ -144,6 +144,29 @@ fn a_restarted_leader_serves_the_only_follower_that_is_left() {
     }
 }
 
+/// The log of a machine on disk starts after markers, which must not cost a slow follower a second snapshot.
+#[test]
+fn a_follower_that_loads_slowly_under_steady_writes_needs_one_snapshot() {
+    let mut transfers = 0;
+    for seed in 0..6 {
+        let view = |tape: &Tape| tape.with(|storage| (storage.now.tape.len(), storage.restores));
+        let mut cluster = testing::Cluster::on_disk(seed, 3, Option::unwrap_or_default, view);
+        cluster.run([Step::Crash(3), Step::Run(8_000)]);
+        let leader = cluster.leader().unwrap();
+        let writes =
+            |count| (0..count).flat_map(move |number| [Step::Submit(leader, number), Step::Run(100)]);
+
+        cluster.run(writes(30));
+        cluster.run([Step::Restart(3), Step::Run(5), Step::SlowLoad(3, 8_000)]);
+        cluster.run(writes(120));
+
+        let (commands, restores) = cluster.state(3).unwrap();
+        assert!(commands == 150 && restores <= 1, "seed {seed}: {commands} commands, {restores} restores");
+        transfers += restores;
+    }
+    assert!(transfers > 0);
+}
+
 async fn start(config: NodeConfig, tape: &Tape) -> DiskGroup<Tape> {
     NodeBuilder::new(config).snapshot_interval(1_000).start_on_disk(tape.clone()).await.unwrap().1
 }

@@ -102,6 +102,28 @@ fn a_snapshot_arrives_without_waste() {
     }
 }
 
+/// Each snapshot of the leader would drop the log that the follower needs after its transfer.
+#[test]
+fn steady_writes_and_further_snapshots_do_not_restart_a_transfer() {
+    let mut cluster = with_laggard(0);
+    let leader = cluster.leader().unwrap();
+    let term = cluster.term();
+    let before = cluster.sent_bytes();
+
+    // The transfer takes 12 s, which is longer than a leader keeps its log for a silent follower.
+    cluster.step(Step::LimitRate(leader, MIB / 4));
+    let mut writes = 0;
+    while cluster.state(3) < Some(3 * MIB + writes) {
+        assert!(writes < 40, "node 3 has not caught up within 20 s");
+        cluster.run([Step::Submit(leader, text(1)), Step::Run(250), Step::Snapshot(leader), Step::Run(250)]);
+        writes += 1;
+    }
+
+    let sent = cluster.sent_bytes() - before;
+    assert!(writes > 20 && sent < 3 * MIB * 12 / 10, "{sent} bytes during {writes} writes");
+    assert_eq!(cluster.term(), term);
+}
+
 #[test]
 fn an_interrupted_snapshot_keeps_its_bytes() {
     let mut cluster = with_laggard(0);

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{Configuration, GroupId, LogId};
-use raft_net::log_machine::{Body, CannotApply};
+use raft_net::log_machine::{Body, CannotApply, GroupSpec, Outcome};
+use raft_net::sans_io::Typed;
 use raft_net::{Group, LogMachine, NodeBuilder, StateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
+use crate::by_hand::{GROUP, Net};
 use crate::common::{Cluster, TIMEOUT, until};
 use crate::gate::Gate;
 
@@ -84,6 +86,46 @@ async fn a_slow_clone_does_not_stop_a_neighbour() {
     assert_eq!(fast[0].submit(()).await, Ok(1));
     gate.set_closed(false);
     until("has the snapshot", slow[0].node(), |node| node.counts().snapshots_taken == 1).await;
+}
+
+/// All replicas capture their state at the same entry, so all workers are blocked at once.
+#[test]
+fn slow_snapshots_cause_no_election_and_refuse_no_command() {
+    let mut net = Net::new();
+    let gate = Arc::<Gate>::default();
+    for id in 1..=3 {
+        net.kill(id);
+        net.boot(id);
+        let machine = Box::new(Typed::new(Count(0, gate.clone())).0);
+        let spec = GroupSpec { group: GROUP, genesis: None, note: Bytes::new(), machine };
+        let now = net.now;
+        net.node(id).open_group(now, spec).unwrap();
+    }
+    net.connect_all();
+    let leader = net.leader();
+    net.run(Duration::from_secs(1));
+    let terms = |net: &mut Net| [1, 2, 3].map(|id| net.node(id).core(GROUP).unwrap().hard_state().term);
+    let before = terms(&mut net);
+
+    for millis in [600, 1_200] {
+        for station in net.stations.values_mut() {
+            station.holds_states = true;
+            station.node.take_snapshot(GROUP);
+        }
+
+        let mut tickets = Vec::new();
+        for _ in 0..millis / 50 {
+            tickets.push(net.submit(leader % 3 + 1, ""));
+            net.run(Duration::from_millis(50));
+        }
+        assert!(net.stations.values().all(|station| station.states.len() == 1));
+
+        net.stations.values_mut().for_each(|station| station.holds_states = false);
+        net.run(Duration::from_millis(300));
+        let is_done = |ticket| matches!(net.answer(leader % 3 + 1, ticket), Some(Outcome::Done(_)));
+        assert!(tickets.into_iter().all(is_done));
+        assert_eq!(terms(&mut net), before);
+    }
 }
 
 /// Works on each command for longer than a group may keep the node's thread.

@@ -1,5 +1,6 @@
 //! Groups whose logs do not keep their first entries.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -96,6 +97,28 @@ fn a_group_takes_snapshots_by_itself_as_its_log_grows() {
         assert!(log.len() < 40, "a log has {} entries", log.len());
     }
     assert_eq!(net.read(2), "a command ".repeat(60));
+}
+
+#[test]
+fn a_large_state_is_written_again_only_after_as_many_bytes_of_log() {
+    let limits = Limits { snapshot_interval: 1_000, ..Limits::default() };
+    let mut net = Net::with(1, limits, raft_wal::Options::default());
+    done(&mut net, 1, "x".repeat(100_000).leak());
+
+    // A command of 8 bytes counts 104 bytes in the log. The size of the state must also be known after a restart.
+    let mut states = BTreeSet::new();
+    for round in 1..=11 {
+        net.kill(1);
+        start_again(&mut net, 1);
+        net.leader();
+        for _ in 0..100 {
+            net.submit(1, "8 bytes ");
+        }
+        net.run(A_MOMENT);
+
+        states.extend(state_files(&net, 1));
+        assert_eq!(states.len(), if round < 10 { 1 } else { 2 }, "after {round}00 commands");
+    }
 }
 
 #[test]
