@@ -2,13 +2,20 @@
 
 use std::io::{self, Read};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use bytes::Bytes;
 use proptest::prelude::*;
-use raft_core::GroupId;
+use raft_core::{GroupId, LogId};
+use raft_net::log_machine::{Body, CannotApply, GroupSpec};
+use raft_net::sans_io::{Frame, FrameBody, Limits, Run, Worker};
 use raft_net::testing::{self, Step, Violation, steps};
-use raft_net::{Batch, Checkpoint, DiskGroup, DiskMachine, NodeBuilder, NodeConfig, Refusal, WriteState};
+use raft_net::{
+    Batch, Checkpoint, DiskGroup, DiskMachine, LogMachine, NodeBuilder, NodeConfig, Refusal, WriteState,
+};
 use tokio::task::JoinSet;
 
+use crate::by_hand::{GROUP, Net};
 use crate::common::{Cluster, TIMEOUT, id, until};
 use crate::kit::found;
 
@@ -165,6 +172,68 @@ fn a_follower_that_loads_slowly_under_steady_writes_needs_one_snapshot() {
         transfers += restores;
     }
     assert!(transfers > 0);
+}
+
+/// A machine on disk that ignores its commands.
+struct Indifferent;
+
+impl LogMachine for Indifferent {
+    fn worker(&mut self) -> Option<Box<dyn Worker>> {
+        Some(Box::new(Self))
+    }
+
+    fn apply(&mut self, _: LogId, _: &Body) -> Result<Bytes, CannotApply> {
+        unreachable!("the worker applies all entries")
+    }
+}
+
+impl Worker for Indifferent {
+    fn apply(&mut self, run: &mut Run<'_>) -> Result<(), CannotApply> {
+        run.apply(|_, _| Ok(Bytes::new()))
+    }
+
+    fn snapshot(&mut self) -> io::Result<WriteState> {
+        Ok(Box::new(|out| out.write_all(b"state")))
+    }
+
+    fn restore(&mut self, _: Checkpoint, _: &mut dyn Read) -> Result<(), CannotApply> {
+        Ok(())
+    }
+
+    fn is_on_disk(&self) -> bool {
+        true
+    }
+}
+
+/// A replica with a hole in its log fetches a snapshot from any member, while it keeps acknowledging new entries.
+#[test]
+fn a_snapshot_that_no_leader_has_offered_is_kept_while_a_replica_fetches_it() {
+    let limits = Limits { snapshot_interval: 200, ..Limits::default() };
+    let mut net = Net::with(3, limits, raft_wal::Options::default());
+    net.kill(1);
+    net.boot(1);
+    let spec = GroupSpec { group: GROUP, genesis: None, note: Bytes::new(), machine: Box::new(Indifferent) };
+    let now = net.now;
+    net.node(1).open_group(now, spec).unwrap();
+    net.connect_all();
+
+    let write = |net: &mut Net| {
+        net.submit(2, "a command ");
+        net.run(Duration::from_secs(2));
+    };
+    write(&mut net);
+    net.snapshot(1);
+    let last = net.node(1).core(GROUP).unwrap().log().last_id();
+
+    for offset in 0..20 {
+        let content = FrameBody::StateRequest { last, offset };
+        net.wire.push_back(Frame { group: GROUP, from: id(3), to: id(1), content });
+        write(&mut net);
+    }
+    assert_eq!(net.log_start(1), last.index.as_u64());
+
+    (0..16).for_each(|_| write(&mut net));
+    assert!(net.log_start(1) > last.index.as_u64());
 }
 
 async fn start(config: NodeConfig, tape: &Tape) -> DiskGroup<Tape> {

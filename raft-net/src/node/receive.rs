@@ -82,8 +82,8 @@ impl Node {
             }
             FrameBody::Removed { committed } => self.on_removed(from, id, committed),
             FrameBody::StateRequest { last, offset } => {
-                if let Some(group) = self.groups.get(&id) {
-                    group.send_state(&mut self.host, &self.wal, from, last, offset);
+                if let Some(group) = self.groups.get_mut(&id) {
+                    group.send_state(&mut self.host, now, &self.wal, from, (last, offset));
                 }
             }
             FrameBody::StateReply { last, offset, piece } => {

@@ -1,6 +1,6 @@
 //! What a group remembers about the snapshots that it takes, sends and receives. [`super::snapshots`] acts on it.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft_core::{LogId, LogIndex, Membership, NodeId, Snapshot, Term, Time};
 use raft_wal::{StateFile, StateWriter};
@@ -52,6 +52,8 @@ pub(crate) struct Snapshots {
     pub(crate) dropped_elsewhere: LogIndex,
     /// The followers that need a state.
     pub(crate) wanted: BTreeSet<NodeId>,
+    /// For a machine on disk, the state of which each replica has last requested a part, and until when it is kept.
+    pub(super) fetched: BTreeMap<NodeId, (LogIndex, Time)>,
     /// The states that could not be read.
     pub(super) damaged: BTreeSet<LogId>,
     /// The last entry for which a disk that is nearly full has requested a state.

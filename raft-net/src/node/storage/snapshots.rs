@@ -42,6 +42,8 @@ use crate::recover::Recovery;
 const RETRY: Duration = Duration::from_millis(300);
 /// How often to ask for a part before giving up. The leader then offers a state again.
 const ATTEMPTS: u32 = 10;
+/// How long a machine on disk keeps a state after a request for a part of it. A part takes 8 s on the slowest link.
+const FETCH_PATIENCE: Duration = Duration::from_secs(30);
 /// How long a disk that is nearly full waits after a state that was too large for it.
 const TOO_LARGE_PAUSE: Duration = Duration::from_secs(30);
 /// On a disk that is nearly full, a group takes only a state of at most so many bytes.
@@ -272,7 +274,9 @@ impl Group {
 
         // A machine on disk may be an older copy of itself, and still need the entries before a marker.
         let needed = if host.has(Mutant::DropsUnappliedEntries) { unneeded } else { self.applier.applied() };
-        let limit = self.compaction_limit(host, now).min(needed);
+        self.snapshots.fetched.retain(|_, (_, until)| now < *until);
+        let fetched = self.snapshots.fetched.values().map(|(last, _)| *last);
+        let limit = fetched.fold(self.compaction_limit(host, now).min(needed), LogIndex::min);
         self.snapshots.is_log_too_long = states.last().is_some_and(|state| state.index > limit);
 
         let start = states.into_iter().rfind(|state| state.index <= limit);
@@ -416,9 +420,22 @@ impl Group {
     }
 
     /// Reads a part of a state for another replica.
-    pub(crate) fn send_state(&self, host: &mut Host, wal: &Wal, to: NodeId, last: LogId, offset: u64) {
+    pub(crate) fn send_state(
+        &mut self,
+        host: &mut Host,
+        now: Time,
+        wal: &Wal,
+        to: NodeId,
+        (last, offset): (LogId, u64),
+    ) {
         match wal.state(self.id, last) {
             Some(state) => {
+                // The core keeps only the states that a leader offers, not one that fills a hole in another log.
+                // Markers would soon replace that state, because their interval does not grow with its size.
+                if self.applier.is_on_disk() {
+                    self.snapshots.fetched.insert(to, (last.index, now.after(FETCH_PATIENCE)));
+                }
+
                 host.states.request(self.state_purpose(Kind::Send(to)), Task::Send { state, offset });
             }
             None => {
