@@ -4,6 +4,7 @@ mod by_hand;
 mod common;
 mod disk;
 mod gate;
+mod logged_lines;
 
 mod abuse;
 mod addresses;
@@ -31,6 +32,7 @@ mod on_disk;
 mod ordered;
 mod overload;
 mod reads;
+mod receipts;
 mod recover;
 mod recover_offline;
 mod regressions;

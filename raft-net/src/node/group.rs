@@ -72,6 +72,15 @@ pub(crate) struct Versions {
     pub(crate) said: BTreeMap<NodeId, (BootId, Option<u32>)>,
 }
 
+/// When a leader checks for answers that idle nodes have received.
+#[derive(Debug, Default)]
+pub(crate) struct Receipts {
+    /// The last applied entry at the previous check.
+    pub(crate) checked: LogIndex,
+    /// `None` until a further entry is applied.
+    pub(crate) check_at: Option<Time>,
+}
+
 pub(crate) struct Group {
     pub(crate) id: GroupId,
     /// Counts the groups that this node has opened. It tells a group from an earlier one of the same id that was
@@ -84,6 +93,8 @@ pub(crate) struct Group {
     give_up_at: Option<Time>,
     /// Whether the log is marked as in doubt. The mark is removed when the core calls the log whole again.
     is_in_doubt: bool,
+    /// Whether the cause of that mark is an earlier removal of this replica, and not damage.
+    pub(super) was_removed: bool,
     /// `Some` while the log has a hole.
     pub(crate) hole_repair: Option<HoleRepair>,
     /// Whether the hole keeps this replica from leading and applying.
@@ -118,6 +129,7 @@ pub(crate) struct Group {
     /// On a leader, the commands in the log whose origins need their responses sent.
     pub(crate) remote: BTreeSet<(Origin, u64)>,
     pub(crate) queries: RemoteQueries,
+    pub(crate) receipts: Receipts,
     /// Why the machine or the log has failed, if that has fenced the group.
     pub(crate) failure: Option<String>,
     /// The first voters and the note, which the log was created with.
@@ -159,6 +171,7 @@ impl Group {
             waiting: Waiting::default(),
             give_up_at: None,
             is_in_doubt,
+            was_removed: false,
             hole_repair: None,
             is_stalled_by_hole: false,
             is_replay_blocked: false,
@@ -177,6 +190,7 @@ impl Group {
             log_syncs: LogSyncs::default(),
             unchecked: Vec::new(),
             queries: RemoteQueries::default(),
+            receipts: Receipts::default(),
             remote: BTreeSet::new(),
             failure: None,
             created,
@@ -228,7 +242,10 @@ impl Group {
         let of_core =
             of_core.map(|at| if self.stretch > 1 || self.is_extended { at.min(recheck_at) } else { at });
 
-        let deadlines = [of_core, self.give_up_at, retry_at, self.snapshots.next_deadline()];
+        // A busy worker has the answers. The group is served anyway when the worker returns.
+        let check_at = self.receipts.check_at.filter(|_| self.applier.is_idle());
+
+        let deadlines = [of_core, self.give_up_at, retry_at, check_at, self.snapshots.next_deadline()];
         deadlines.into_iter().flatten().min()
     }
 
@@ -240,7 +257,9 @@ impl Group {
         if self.is_in_doubt && !self.core.is_in_doubt() {
             self.is_in_doubt = false;
             host.unpublished.insert(self.id);
-            tracing::info!(group = %self.id, "a leader has repaired the log");
+            if !self.was_removed {
+                tracing::info!(group = %self.id, "a leader has repaired the log");
+            }
             host.batch.repaired(self.id);
         }
 
@@ -380,7 +399,7 @@ impl Group {
             host.heard_behind(self.id, term, host.id, self.behind.clone());
             host.leads(self.id);
             self.was_last_leader = true;
-            self.log_syncs.abandon();
+            self.complete_log_sync_as_leader(host);
         } else {
             host.led.remove(&self.id);
 
