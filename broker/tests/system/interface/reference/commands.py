@@ -43,6 +43,8 @@ COMMON = (
 )
 # These flags of `broker serve` and `manager serve` work like the settings of that name, although their help differs.
 REWORDED = {"--moved", "--token-file", "--restore-after", "--allow-host", "--log-format", "--log-level"}
+# Their own README and --help explain these programs, and the recording still covers them.
+FOR_CONTRIBUTORS = {"sim"}
 SYNONYM = "The same as the command"
 # Such a description of an argument adds nothing to the heading.
 OBVIOUS = re.compile(r"The (topic|node id|(name|id) of the \w+|[\w ]+'s? names?)")
@@ -60,7 +62,7 @@ def page(programs: dict[str, list[Command]], settings: list[Option]) -> Iterator
         yield bullets(map(_item, options))
 
     for program, found in programs.items():
-        if program not in COUNTERPARTS:
+        if program not in COUNTERPARTS and program not in FOR_CONTRIBUTORS:
             yield from sections(found, common, settings)
 
     yield SEPARATE_PROGRAMS
