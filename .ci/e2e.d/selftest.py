@@ -402,6 +402,26 @@ class Documents(unittest.TestCase):
             (stage.dir / "a.html").write_text('<h1 id="x"><a href="#x"><a href="a.html#y"><img src="b.svg">')
             self.assertEqual(list(book.broken_links(stage.dir)), ["a.html: a.html#y", "a.html: b.svg"])
 
+    def test_links_between_the_books_are_checked(self) -> None:
+        with Stage("links") as stage:
+            (stage.dir / "internals").mkdir()
+            (stage.dir / "a.html").write_text('<h1 id="x"><a href="internals/b.html#y"><a href="internals/b.html#x">')
+            (stage.dir / "internals/b.html").write_text('<h1 id="y"><a href="../a.html#x"><a href="a.html">')
+            broken = sorted(book.broken_links(stage.dir))
+            self.assertEqual(broken, ["a.html: internals/b.html#x", "internals/b.html: a.html"])
+
+    def test_each_book_has_only_its_own_pages(self) -> None:
+        with Stage("books") as stage:
+            book.Sources(stage.dir).write()
+            manual = book.root_of(stage.dir, book.MANUAL) / "src"
+            internals = book.root_of(stage.dir, book.INTERNALS) / "src"
+
+            self.assertFalse((manual / "internals").exists())
+            self.assertFalse((manual / "repository/sim/index.md").exists())
+            self.assertTrue((internals / "repository/sim/index.md").exists())
+            self.assertIn("](internals/index.md)", (manual / "index.md").read_text())
+            self.assertIn("](../index.md)", (internals / "index.md").read_text())
+
 
 class Guides(unittest.TestCase):
     def test_both_profiles_use_the_prebuilt_programs(self):
