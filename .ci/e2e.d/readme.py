@@ -5,7 +5,8 @@ shown_output.py lists the values in the output that may vary. An `sh` block is p
 compared. `text`, `json`, `rust`, `java` and `python` blocks, and those without a language, are not run.
 
 A server keeps its terminal, so the next command goes to a new one. At the end of a guide, and of each section of the
-README, Ctrl-C stops the servers. All guides find `flotilla` on the PATH, where the quick start installs it.
+README, Ctrl-C stops the servers. All guides find `flotilla` on the PATH, to which the quick start adds the README's
+build.
 
 Only --cold compiles. Otherwise the programs come from the directory E2E_BIN, by default target/release, whichever
 profile a page uses. These commands build the programs and the examples:
@@ -133,7 +134,7 @@ def build(report, clone):
     for rest in (["--bin", "atm"], ["--release", "--bin", "sim"]):
         subprocess.run(["cargo", "build", *rest], cwd=clone, env=environment, check=True)
 
-    # The quick start installs the program too, but would exceed the time limit of a command.
+    # No typed guide installs the program, but docs/install.md begins with this command.
     install = ["cargo", "install", "--locked", "--path", "broker/flotilla", "--root", clone.parent / "installed"]
     subprocess.run(install, cwd=clone, env=environment, check=True)
 
@@ -246,7 +247,8 @@ class Terminal:
 
     def __init__(self, stage, clone):
         installed = stage.dir / "installed"
-        path = f"{installed / 'bin'}:{clone / PROGRAMS}:{os.environ['PATH']}"
+        # A cold run has no prebuilt programs, and uses the README's build.
+        path = f"{clone / PROGRAMS}:{clone / 'target/debug'}:{os.environ['PATH']}"
         self.serves = False
         self.process = stage.process(
             f"terminal-{len(stage.processes) + 1}",
