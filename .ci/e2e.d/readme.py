@@ -5,8 +5,8 @@ shown_output.py lists the values in the output that may vary. An `sh` block is p
 compared. `text`, `json`, `rust`, `java` and `python` blocks, and those without a language, are not run.
 
 A server keeps its terminal, so the next command goes to a new one. At the end of a guide, and of each section of the
-README, Ctrl-C stops the servers. All guides find `flotilla` on the PATH, to which the quick start adds the README's
-build.
+README, Ctrl-C stops the servers. Every terminal finds `flotilla` on the PATH. In a cold run, that is the program
+from `cargo install`, until the quick start's `export` puts the README's build in front.
 
 Only --cold compiles. Otherwise the programs come from the directory E2E_BIN, by default target/release, whichever
 profile a page uses. These commands build the programs and the examples:
@@ -134,7 +134,7 @@ def build(report, clone):
     for rest in (["--bin", "atm"], ["--release", "--bin", "sim"]):
         subprocess.run(["cargo", "build", *rest], cwd=clone, env=environment, check=True)
 
-    # No typed guide installs the program, but docs/install.md begins with this command.
+    # The first command of docs/install.md. The guides show the timing of an optimised program.
     install = ["cargo", "install", "--locked", "--path", "broker/flotilla", "--root", clone.parent / "installed"]
     subprocess.run(install, cwd=clone, env=environment, check=True)
 
@@ -247,8 +247,7 @@ class Terminal:
 
     def __init__(self, stage, clone):
         installed = stage.dir / "installed"
-        # A cold run has no prebuilt programs, and uses the README's build.
-        path = f"{clone / PROGRAMS}:{clone / 'target/debug'}:{os.environ['PATH']}"
+        path = f"{installed / 'bin'}:{clone / PROGRAMS}:{os.environ['PATH']}"
         self.serves = False
         self.process = stage.process(
             f"terminal-{len(stage.processes) + 1}",
