@@ -353,10 +353,7 @@ pub fn client_config(dir: &Path) -> Result<Arc<ClientConfig>, CertificateError> 
 }
 
 fn provider() -> Arc<CryptoProvider> {
-    #[expect(
-        deprecated,
-        reason = "the alternative adds minutes of compiling C: see docs/operate/security.md"
-    )]
+    #[expect(deprecated, reason = "the alternative adds minutes of compiling C")]
     Arc::new(ring::default_provider())
 }
 

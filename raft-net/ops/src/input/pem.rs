@@ -35,10 +35,7 @@ pub fn private_key(file: &Path) -> io::Result<PrivateKeyDer<'static>> {
 
 /// The cryptography that loads and uses them.
 pub fn provider() -> Arc<CryptoProvider> {
-    #[expect(
-        deprecated,
-        reason = "the alternative adds minutes of compiling C: see docs/operate/security.md"
-    )]
+    #[expect(deprecated, reason = "the alternative adds minutes of compiling C")]
     Arc::new(ring::default_provider())
 }
 

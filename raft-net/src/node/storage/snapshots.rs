@@ -43,7 +43,7 @@ const RETRY: Duration = Duration::from_millis(300);
 /// How often to ask for a part before giving up. The leader then offers a state again.
 const ATTEMPTS: u32 = 10;
 /// How long a machine on disk keeps a state after a request for a part of it. A part takes 8 s on the slowest link.
-const FETCH_PATIENCE: Duration = Duration::from_secs(30);
+const FETCH_RETENTION: Duration = Duration::from_secs(30);
 /// How long a disk that is nearly full waits after a state that was too large for it.
 const TOO_LARGE_PAUSE: Duration = Duration::from_secs(30);
 /// On a disk that is nearly full, a group takes only a state of at most so many bytes.
@@ -433,7 +433,7 @@ impl Group {
                 // The core keeps only the states that a leader offers, not one that fills a hole in another log.
                 // Markers would soon replace that state, because their interval does not grow with its size.
                 if self.applier.is_on_disk() {
-                    self.snapshots.fetched.insert(to, (last.index, now.after(FETCH_PATIENCE)));
+                    self.snapshots.fetched.insert(to, (last.index, now.after(FETCH_RETENTION)));
                 }
 
                 host.states.request(self.state_purpose(Kind::Send(to)), Task::Send { state, offset });
