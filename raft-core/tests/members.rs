@@ -114,6 +114,10 @@ fn a_database_opens_only_with_the_records_that_it_belongs_to() {
     let mut replica = open_on_disk(&records, &database).unwrap();
     append(&mut replica, &mut records, 7);
     let older = records.clone();
+    let older_database = database.copy();
+    let lost = open_on_disk(&records, &Database::default());
+    assert!(matches!(lost, Err(OpenError::ForeignDatabase { owner: None })));
+
     append(&mut replica, &mut records, 8);
     append(&mut replica, &mut records, 9);
     replica.take_snapshot();
@@ -121,9 +125,8 @@ fn a_database_opens_only_with_the_records_that_it_belongs_to() {
 
     let flushed = LogIndex::new(4);
     assert_eq!(database.open().applied().index, flushed);
-    let lost = open_on_disk(&records, &Database::default()).unwrap_err();
-    assert!(matches!(lost, OpenError::DatabaseBehind { flushed: it, .. } if it == flushed), "{lost}");
-    assert!(matches!(open_on_disk(&first_record(), &database), Err(OpenError::DatabaseNotNew { .. })));
+    let behind = open_on_disk(&records, &older_database).unwrap_err();
+    assert!(matches!(behind, OpenError::DatabaseBehind { flushed: it, .. } if it == flushed), "{behind}");
     assert!(matches!(open(&records, History::default()), Err(OpenError::Place { is_on_disk: true })));
 
     let mut replica = open_on_disk(&older, &database).unwrap();
@@ -131,6 +134,28 @@ fn a_database_opens_only_with_the_records_that_it_belongs_to() {
 
     assert_eq!(salvage_on_disk(older, database.open()).unwrap().state.history.commands(), [7, 8, 9]);
     assert_eq!(salvage_on_disk(records, database.open()).unwrap().state.history.commands(), [7, 8, 9, 10]);
+}
+
+#[test]
+fn a_salvaged_database_founds_a_new_group_and_no_longer_opens_with_its_old_records() {
+    let database = Database::default();
+    let mut old = first_record();
+    let mut replica = open_on_disk(&old, &database).unwrap();
+    append(&mut replica, &mut old, 7);
+    append(&mut replica, &mut old, 8);
+
+    let mut new = vec![Record::format(NodeId::new(1), 2)];
+    let owner = new[0].replica();
+    let founders = Configuration::new([owner]).unwrap();
+    let state = salvage_on_disk(old.clone(), database.open()).unwrap().state;
+    let replica =
+        DurableReplica::open_on_disk(new.clone(), state, &founders, Settings::default(), 0, Time::ZERO);
+    append(&mut replica.unwrap(), &mut new, 9);
+
+    assert_eq!(salvage_on_disk(new, database.open()).unwrap().state.history.commands(), [7, 8, 9]);
+    assert!(
+        matches!(open_on_disk(&old, &database), Err(OpenError::ForeignDatabase { owner: it }) if it == Some(owner))
+    );
 }
 
 fn through_postcard(packet: Packet<u64>) -> Option<Packet<u64>> {
@@ -164,12 +189,19 @@ fn a_founder_with_another_first_state_than_its_leader_is_fenced() {
     assert_eq!(faults(&nodes), [None, FENCED, FENCED]);
     assert_eq!(nodes.read(1), None);
 
+    // Node 1 has an entry by now, and is in the minority.
+    nodes.running.clear();
+    [2, 3].into_iter().for_each(|node| nodes.open(node, History::default(), &[]));
+    nodes.run(3_000);
+    nodes.open(1, History::default(), &[]);
+    nodes.run(1_000);
+    assert_eq!(faults(&nodes), [FENCED, None, None]);
+
     let mut nodes = founded_with([&[7, 8], &[7, 8], &[7, 9]]);
     assert_eq!(faults(&nodes), [None, None, FENCED]);
     assert_eq!(nodes.read(2).unwrap().commands(), [7, 8, 1]);
 
-    // Equal hash maps are encoded in different orders.
-    assert_eq!(faults(&founded_with([&[7, 8], &[8, 7], &[7, 8]])), [None; 3]);
+    assert_eq!(faults(&founded_with([&[7, 8], &[8, 7], &[7, 8]])), [None, FENCED, None]);
 }
 
 /// Also collects why `from` is fenced.

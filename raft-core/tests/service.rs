@@ -64,6 +64,12 @@ fn a_store_on_disk_survives_kills_and_changes_of_its_members() {
     nodes.assert_complete(5);
     assert_eq!(nodes.client(&[5]).status().unwrap().voters.len(), 3);
 
+    let wrong_disk = Peer { address: nodes.address(3), ..nodes.peers[&2].1 };
+    assert!(nodes.client(&[1, 3, 4]).add(wrong_disk).is_err());
+    nodes.client(&[1, 3, 4]).remove(NodeId::new(5)).unwrap();
+    let again = nodes.client(&[1, 3, 4]).remove(NodeId::new(5)).unwrap_err();
+    assert_eq!(again.to_string(), "node 5 is not in the group");
+
     // A node that was down during its removal stops by itself.
     nodes.processes.remove(&1);
     nodes.client(&[3, 4]).remove(NodeId::new(1)).unwrap();

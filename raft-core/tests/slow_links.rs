@@ -11,13 +11,13 @@ use raft_core::durable::{
     DiskMachine, DurableReplica, Export, Flush, Import, Output, Packet, Record, RestoreError, Settings,
     StateMachine, Task,
 };
-use raft_core::{Configuration, LogId, NodeId, Term, Time};
+use raft_core::{Configuration, LogId, NodeId, ReplicaId, Term, Time};
 
 const MB: u64 = 1_000_000;
 
 /// A command is a number of bytes, by which the state grows.
 #[derive(Default)]
-struct Heap(u64, Imported);
+struct Heap(u64, Imported, Option<ReplicaId>);
 
 /// The bytes of an import.
 #[derive(Clone, Default)]
@@ -56,11 +56,20 @@ impl DiskMachine for Heap {
         LogId::ZERO
     }
 
+    fn owner(&self) -> Option<ReplicaId> {
+        self.2
+    }
+
+    fn claim(&mut self, owner: ReplicaId) -> Result<(), RestoreError> {
+        self.2 = Some(owner);
+        Ok(())
+    }
+
     fn flush(&mut self) -> Flush {
         Box::new(|| Ok(()))
     }
 
-    fn export(&mut self, chunk_bytes: usize) -> Export {
+    fn export(&self, chunk_bytes: usize) -> Export {
         let bytes = self.0 as usize;
         Box::new((0..bytes).step_by(chunk_bytes).map(move |at| Ok(vec![0; chunk_bytes.min(bytes - at)])))
     }

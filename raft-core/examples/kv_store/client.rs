@@ -37,7 +37,13 @@ impl Client {
 
     /// Returns once the node is registered as an observer, or has caught up and votes.
     pub(crate) fn add(&self, peer: Peer) -> Result<()> {
-        self.call(&Request::Propose(Command::Register(peer)))?;
+        // A wrong disk id would cut off the voter that runs on this node.
+        let me = Self(vec![peer.address]).status()?.me;
+        if me != peer.replica {
+            return Err(format!("the node at {} is {}:{}", peer.address, me.node, me.disk).into());
+        }
+
+        self.call(&Request::Propose(Command::Register(me.node, Some(peer))))?;
         if peer.is_observer {
             return Ok(());
         }
@@ -47,7 +53,11 @@ impl Client {
     }
 
     pub(crate) fn remove(&self, node: NodeId) -> Result<()> {
-        self.call(&Request::Remove(node)).map(drop)
+        // A removed leader may stop before it replies.
+        match self.try_call(&Request::Remove(node))? {
+            Some(_) => Ok(()),
+            None => self.wait_for(RETRY_TIMEOUT, |status| status.voters.iter().all(|it| it.node != node)),
+        }
     }
 
     /// Returns once another node leads.
@@ -71,6 +81,11 @@ impl Client {
     }
 
     fn call(&self, request: &Request) -> Result<Reply> {
+        Ok(self.try_call(request)?.ok_or("the request may or may not take effect, now or later")?)
+    }
+
+    /// `None` if the outcome is unknown.
+    fn try_call(&self, request: &Request) -> Result<Option<Reply>> {
         let began = Instant::now();
         let mut reason = String::from("no address is given");
 
@@ -83,8 +98,9 @@ impl Client {
             match reply {
                 Reply::Refused(why) => reason = format!("{address}: {why}"),
                 Reply::Unknown if matches!(request, Request::Get(_) | Request::Status) => {}
-                Reply::Unknown => return Err("the request may or may not take effect, now or later".into()),
-                reply => return Ok(reply),
+                Reply::Unknown => return Ok(None),
+                Reply::Invalid(why) => return Err(why.into()),
+                reply => return Ok(Some(reply)),
             }
             thread::sleep(BACKOFF);
         }

@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Sender, SyncSender};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use raft_core::durable::{DurableReplica, Finished, Outcome, Output, Receipt, Write};
+use raft_core::durable::{DurableReplica, Finished, Output, Receipt, Write};
 use raft_core::{NodeId, Time};
 
 use super::protocol::{Command, Reply, Request};
@@ -60,14 +60,8 @@ pub(super) fn run(
                     });
                     let _ = link.try_send(Request::Packet(own_address, packet));
                 }
-                Output::Proposal { request: (caller, _), outcome }
-                | Output::Change { request: (caller, _), outcome } => {
-                    let _ = caller.send(match outcome {
-                        Outcome::Done(()) => Reply::Done,
-                        Outcome::Refused(why) => Reply::Refused(why.to_string()),
-                        Outcome::Unknown => Reply::Unknown,
-                    });
-                }
+                Output::Proposal { request, outcome } => _ = request.0.send(outcome.into()),
+                Output::Change { request, outcome } => _ = request.0.send(outcome.into()),
                 Output::Read { request: (caller, key), state } => {
                     let _ = caller.send(match state {
                         Ok(store) => Reply::Value(store.get(&key)?),
@@ -82,7 +76,7 @@ pub(super) fn run(
         }
 
         if known_peers != replica.stale_state().peers {
-            known_peers = service::meet_peers(&mut replica, now(), &mut addresses);
+            service::meet_peers(&mut replica, now(), &mut known_peers, &mut addresses);
             continue;
         }
 

@@ -23,10 +23,12 @@ mod service;
 mod store;
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::ExitCode;
+use std::str::FromStr;
 
 use raft_core::durable::{DurableReplica, Record, RestoreError, Settings};
 use raft_core::{Configuration, DiskId, NodeId, ReplicaId, Time};
@@ -38,7 +40,7 @@ use self::store::Store;
 type Result<T> = std::result::Result<T, RestoreError>;
 
 const USAGE: &str = "usage: kv_store format DIRECTORY NODE
-       kv_store serve DIRECTORY ADDRESS [NODE:DISK@ADDRESS...]
+       kv_store serve DIRECTORY ADDRESS FOUNDER:DISK@ADDRESS...
        kv_store put KEY VALUE ADDRESS...
        kv_store get KEY ADDRESS...
        kv_store add|observe NODE:DISK@ADDRESS ADDRESS...
@@ -49,7 +51,7 @@ const FLUSH_BYTES: u64 = 1 << 20;
 const CACHE_BYTES: usize = 16 << 20;
 
 pub(crate) fn main() -> ExitCode {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let arguments: Vec<String> = std::env::args_os().skip(1).map(|it| it.to_string_lossy().into()).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
 
     run(&arguments).map_or_else(
@@ -63,9 +65,9 @@ pub(crate) fn main() -> ExitCode {
 
 fn run(arguments: &[&str]) -> Result<()> {
     match arguments {
-        ["format", directory, node] => format(Path::new(directory), NodeId::new(node.parse()?))?,
-        ["serve", directory, address, founders @ ..] => {
-            serve(Path::new(directory), address.parse()?, founders)?
+        ["format", directory, node] => format(Path::new(directory), NodeId::new(parse(node)?))?,
+        ["serve", directory, address, founders @ ..] if !founders.is_empty() => {
+            serve(Path::new(directory), parse(address)?, founders)?
         }
         ["put", key, value, nodes @ ..] => connect(nodes)?.put(key, value.as_bytes())?,
         ["get", key, nodes @ ..] => {
@@ -76,13 +78,14 @@ fn run(arguments: &[&str]) -> Result<()> {
         ["observe", peer, nodes @ ..] => {
             connect(nodes)?.add(Peer { is_observer: true, ..parse_peer(peer)? })?
         }
-        ["remove", node, nodes @ ..] => connect(nodes)?.remove(NodeId::new(node.parse()?))?,
+        ["remove", node, nodes @ ..] => connect(nodes)?.remove(NodeId::new(parse(node)?))?,
         ["hand-over", nodes @ ..] => connect(nodes)?.hand_over()?,
         ["status", nodes @ ..] => {
             let status = connect(nodes)?.status()?;
             let leader = status.leader.map_or("unknown".into(), |node| node.to_string());
-            let voters: Vec<_> = status.voters.iter().map(|voter| voter.node.as_u64()).collect();
-            println!("term {}, leader {leader}, voters {voters:?}", status.term);
+            let [voters, learners] = [status.voters, status.learners]
+                .map(|all| Vec::from_iter(all.iter().map(|it| it.node.as_u64())));
+            println!("term {}, leader {leader}, voters {voters:?}, learners {learners:?}", status.term);
         }
         _ => return Err(USAGE.into()),
     }
@@ -93,7 +96,11 @@ fn run(arguments: &[&str]) -> Result<()> {
 fn format(directory: &Path, node: NodeId) -> Result<()> {
     std::fs::create_dir_all(directory)?;
     if directory.read_dir()?.next().is_some() {
-        return Err(format!("{} is not empty", directory.display()).into());
+        return Err(format!(
+            "{} is not empty; to replace a damaged disk, remove the directory first",
+            directory.display()
+        )
+        .into());
     }
 
     let record = Record::format(node, u128::from(random()) << 64 | u128::from(random()));
@@ -113,7 +120,7 @@ fn serve(directory: &Path, address: SocketAddr, founders: &[&str]) -> Result<()>
     let addresses: BTreeMap<_, _> = peers.iter().map(|peer| (peer.replica.node, peer.address)).collect();
 
     let mut settings = Settings::default();
-    settings.snapshot_bytes = std::env::var("FLUSH_BYTES").map_or(Ok(FLUSH_BYTES), |text| text.parse())?;
+    settings.snapshot_bytes = std::env::var("FLUSH_BYTES").map_or(Ok(FLUSH_BYTES), |text| parse(&text))?;
     settings.snapshot_interval = u64::MAX;
     // Chunks and commands share one connection, so a command should not wait long behind a chunk.
     settings.options.max_append_bytes = 256 << 10;
@@ -137,12 +144,16 @@ pub(crate) fn parse_peer(text: &str) -> Result<Peer> {
     let parts = text.split_once('@').and_then(|(id, address)| Some((id.split_once(':')?, address)));
     let ((node, disk), address) = parts.ok_or(format!("{text} is not of the form NODE:DISK@ADDRESS"))?;
 
-    let replica = ReplicaId::new(NodeId::new(node.parse()?), DiskId::new(u128::from_str_radix(disk, 16)?));
-    Ok(Peer { replica, address: address.parse()?, is_observer: false })
+    let replica = ReplicaId::new(NodeId::new(parse(node)?), DiskId::new(u128::from_str_radix(disk, 16)?));
+    Ok(Peer { replica, address: parse(address)?, is_observer: false })
+}
+
+fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T> {
+    Ok(text.parse().map_err(|why| format!("{text:?}: {why}"))?)
 }
 
 fn connect(nodes: &[&str]) -> Result<Client> {
-    Ok(Client(nodes.iter().map(|address| Ok(address.parse()?)).collect::<Result<_>>()?))
+    Ok(Client(nodes.iter().map(|address| parse(address)).collect::<Result<_>>()?))
 }
 
 fn encode(value: &impl serde::Serialize) -> Vec<u8> {

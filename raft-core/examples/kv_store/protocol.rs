@@ -3,8 +3,8 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use raft_core::durable::Packet;
-use raft_core::{NodeId, ReplicaId};
+use raft_core::durable::{Outcome, Packet, Refusal};
+use raft_core::{ChangeError, NodeId, ReplicaId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -17,8 +17,8 @@ const MAX_FRAME_BYTES: u32 = 16 << 20;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
     Put(String, Vec<u8>),
-    /// Tells all nodes of a further node, so that each later leader can reach it.
-    Register(Peer),
+    /// Tells all nodes of a further node, so that each later leader can reach it. `None` forgets the node.
+    Register(NodeId, Option<Peer>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -35,6 +35,7 @@ pub(crate) enum Request {
     Status,
     /// Makes this replica a voter, in place of an earlier disk of the same node.
     Add(ReplicaId),
+    /// Removes the node's learner, or else its voter, or else the observer.
     Remove(NodeId),
     /// Begins a transfer of the leadership, if this node leads.
     HandOver,
@@ -47,16 +48,31 @@ pub(crate) enum Reply {
     Done,
     Value(Option<Vec<u8>>),
     Status(Status),
-    /// The request had no effect, for this reason.
+    /// The request had no effect, for this reason. It may succeed later, or at another node.
     Refused(String),
+    /// The same, but a further attempt is useless.
+    Invalid(String),
     Unknown,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Status {
+    pub(crate) me: ReplicaId,
     pub(crate) term: u64,
     pub(crate) leader: Option<NodeId>,
     pub(crate) voters: Vec<ReplicaId>,
+    pub(crate) learners: Vec<ReplicaId>,
+}
+
+impl From<Outcome<()>> for Reply {
+    fn from(outcome: Outcome<()>) -> Self {
+        match outcome {
+            Outcome::Done(()) | Outcome::Refused(Refusal::Change(ChangeError::NoChange)) => Self::Done,
+            Outcome::Refused(Refusal::Change(ChangeError::Invalid(why))) => Self::Invalid(why.to_string()),
+            Outcome::Refused(why) => Self::Refused(why.to_string()),
+            Outcome::Unknown => Self::Unknown,
+        }
+    }
 }
 
 /// A frame is a length, the message, and a CRC-32.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use raft_core::durable::{DiskMachine, Export, Flush, Import, Machine, RestoreError};
-use raft_core::{LogId, NodeId};
+use raft_core::{LogId, NodeId, ReplicaId};
 use redb::{Database, TableDefinition};
 
 use super::Result;
@@ -12,6 +12,7 @@ use super::protocol::{Command, Peer};
 
 const PAIRS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("pairs");
 const IMPORTED: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("imported");
+const OWNER: TableDefinition<'_, (), &[u8]> = TableDefinition::new("owner");
 /// The store's own keys. A client's key never begins with a control character.
 const APPLIED: &str = "\0applied";
 const PEERS: &str = "\0peers";
@@ -58,8 +59,9 @@ impl Machine for Store {
     fn apply(&mut self, id: LogId, command: &Command) {
         let (key, value) = match command {
             Command::Put(key, value) => (key.clone(), value.clone()),
-            Command::Register(peer) => {
-                self.peers.insert(peer.replica.node, *peer);
+            Command::Register(node, peer) => {
+                self.peers.remove(node);
+                self.peers.extend(peer.map(|peer| (*node, peer)));
                 (PEERS.into(), super::encode(&self.peers))
             }
         };
@@ -76,6 +78,20 @@ impl DiskMachine for Store {
         self.decode(APPLIED).expect("the database can be read")
     }
 
+    fn owner(&self) -> Option<ReplicaId> {
+        let table = self.database.begin_read().ok()?.open_table(OWNER).ok()?;
+        postcard::from_bytes(table.get(()).ok()??.value()).ok()
+    }
+
+    fn claim(&mut self, owner: ReplicaId) -> Result<()> {
+        self.changes.insert(APPLIED.into(), super::encode(&LogId::ZERO));
+        self.flush()()?;
+
+        let transaction = self.database.begin_write()?;
+        transaction.open_table(OWNER)?.insert((), super::encode(&owner).as_slice())?;
+        Ok(transaction.commit()?)
+    }
+
     fn flush(&mut self) -> Flush {
         self.flushing = Arc::new(std::mem::take(&mut self.changes));
         let database = Arc::clone(&self.database);
@@ -84,7 +100,7 @@ impl DiskMachine for Store {
     }
 
     /// The changes follow the database's pairs, and so replace their older values.
-    fn export(&mut self, chunk_bytes: usize) -> Export {
+    fn export(&self, chunk_bytes: usize) -> Export {
         let stored =
             || -> Result<_> { Ok(self.database.begin_read()?.open_table(PAIRS)?.range::<&str>(..)?) };
         let stored = stored().expect("the database can be read");

@@ -6,7 +6,7 @@ use core::fmt;
 
 use super::machine::{Machine, RestoreError};
 use super::record::Image;
-use crate::id::{LogId, NodeId};
+use crate::id::{LogId, NodeId, ReplicaId};
 use crate::message::Snapshot;
 
 /// Makes the applied commands durable. See [`DiskMachine::flush`].
@@ -20,12 +20,25 @@ pub type Export = Box<dyn Iterator<Item = Result<Vec<u8>, RestoreError>> + Send 
 /// [`Machine::apply`] need not sync, because the log keeps each command until a [flush](Self::flush) covers it. But
 /// whenever the database stores a change, it must store the id of the command in the same transaction.
 ///
-/// The replica calls the methods of this trait on its own thread, so they must be quick. Each returns the slow part of
-/// its work, which the host receives as a [`Task`]. An error of that work fences the replica.
+/// The replica calls the methods of this trait on its own thread, so they must be quick once it has opened. Each
+/// returns the slow part of its work, which the host receives as a [`Task`]. An error of that work fences the replica.
 pub trait DiskMachine: Machine {
     /// The id that the database has stored last: that of a command, or that of an [import](Import::commit).
     /// [`LogId::ZERO`] for a new database. The replica asks when it opens, and applies only the later commands.
     fn applied(&self) -> LogId;
+
+    /// The replica that the last [`claim`](Self::claim) has stored. The replica opens only its own database.
+    fn owner(&self) -> Option<ReplicaId>;
+
+    /// Stores `owner`, and sets [`applied`](Self::applied) to [`LogId::ZERO`]. Both must be durable on return, together
+    /// with the present state. An [`Import`] must leave the owner as it is.
+    ///
+    /// The replica calls this when it opens newly formatted records. On a founder, the present state becomes the first
+    /// state of the group.
+    ///
+    /// # Errors
+    /// If the database cannot be written.
+    fn claim(&mut self, owner: ReplicaId) -> Result<(), RestoreError>;
 
     /// Returns the work that makes all commands so far durable. The replica then drops those commands from its log.
     ///
@@ -37,7 +50,7 @@ pub trait DiskMachine: Machine {
     ///
     /// Each chunk crosses the network in one packet, so it should have about `chunk_bytes`. The replica drops the
     /// iterator when the peer no longer needs it.
-    fn export(&mut self, chunk_bytes: usize) -> Export;
+    fn export(&self, chunk_bytes: usize) -> Export;
 
     /// Begins to receive a snapshot. The new import must ignore whatever an unfinished import has left behind.
     fn import(&mut self) -> Box<dyn Import>;

@@ -40,8 +40,7 @@ impl fmt::Display for GroupIdentity {
     }
 }
 
-/// Summarises a founder's first state. The order of the bytes has no effect, because equal hash maps are encoded in
-/// different orders. Founders of different versions must compute the same value.
+/// A hash of a founder's first state. Founders of different versions must compute the same value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Fingerprint(pub(super) u64);
 
@@ -55,7 +54,7 @@ impl Fingerprint {
     }
 
     pub(super) fn add(&mut self, bytes: &[u8]) {
-        self.0 = bytes.iter().map(|byte| Rng::new((*byte).into()).next()).fold(self.0, u64::wrapping_add);
+        self.0 = bytes.iter().fold(self.0, |hash, byte| Rng::new(hash ^ u64::from(*byte)).next());
     }
 }
 

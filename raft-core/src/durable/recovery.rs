@@ -3,10 +3,11 @@
 use alloc::vec::Vec;
 use core::fmt;
 
+use super::disk::DiskMachine;
 use super::machine::{Kind, RestoreError, StateMachine};
 use super::record::{Image, Record, Start, Version};
 use crate::entry::{Entry, memberships_of};
-use crate::id::{LogIndex, ReplicaId, Term};
+use crate::id::{LogId, LogIndex, ReplicaId, Term};
 use crate::options::OptionsError;
 use crate::raft::Restored;
 use crate::runs::TermRuns;
@@ -41,6 +42,8 @@ pub enum OpenError {
     },
     /// The state machine could not read the stored snapshot.
     Restore(RestoreError),
+    /// [`DiskMachine::claim`] or the export of the first state has failed.
+    Database(RestoreError),
     /// The settings are not valid.
     Settings(OptionsError),
     /// Another [version](super::Machine::VERSION) of the state machine wrote the records.
@@ -55,17 +58,17 @@ pub enum OpenError {
         /// Whether the records belong to a state on disk.
         is_on_disk: bool,
     },
-    /// The database lacks commands that the log has dropped. It was lost or replaced, or a flush did not sync.
+    /// The database lacks commands that the log has dropped. It is an older copy, or a flush did not sync.
     DatabaseBehind {
         /// The index that the database has applied.
         applied: LogIndex,
         /// The index that the database had flushed.
         flushed: LogIndex,
     },
-    /// The storage is newly formatted, but the database has applied the commands of an earlier storage.
-    DatabaseNotNew {
-        /// The index that the database has applied.
-        applied: LogIndex,
+    /// The database does not belong to the replica that wrote the records. It was lost or mixed up.
+    ForeignDatabase {
+        /// The replica that has claimed the database, if any.
+        owner: Option<ReplicaId>,
     },
 }
 
@@ -86,6 +89,7 @@ impl fmt::Display for OpenError {
                 write!(f, "the entries of record {sequence} do not continue the log")
             }
             Self::Restore(why) => write!(f, "the state machine cannot read the stored snapshot: {why}"),
+            Self::Database(why) => write!(f, "the database cannot be claimed or read: {why}"),
             Self::Settings(why) => write!(f, "the settings are not valid: {why}"),
             Self::Version { stored, program } => write!(
                 f,
@@ -102,10 +106,15 @@ impl fmt::Display for OpenError {
                 f,
                 "the database has applied index {applied}, but had flushed index {flushed}; replace this node's disk"
             ),
-            Self::DatabaseNotNew { applied } => write!(
-                f,
-                "the storage is newly formatted, but the database has applied index {applied}; use a new database"
-            ),
+            Self::ForeignDatabase { owner: Some(owner) } => {
+                write!(
+                    f,
+                    "the database belongs to replica {owner}, and the records belong to another replica"
+                )
+            }
+            Self::ForeignDatabase { owner: None } => {
+                f.write_str("the database is new, but the records are not; replace this node's disk")
+            }
         }
     }
 }
@@ -185,21 +194,23 @@ impl<C> Recovered<C> {
     }
 
     /// Whether the storage was only formatted.
-    fn is_new(&self) -> bool {
+    pub(super) fn is_new(&self) -> bool {
         self.sequence == 0
     }
 
-    /// Checks that a database which has reached `applied` belongs to these records.
-    pub(super) fn check_database(&self, applied: LogIndex) -> Result<(), OpenError> {
-        let flushed = self.image.stored();
-
-        if applied < flushed {
-            Err(OpenError::DatabaseBehind { applied, flushed })
-        } else if self.is_new() && applied > LogIndex::ZERO {
-            Err(OpenError::DatabaseNotNew { applied })
-        } else {
-            Ok(())
+    /// Checks that a database belongs to these records. Returns the last id that it has stored.
+    pub(super) fn check_database(&self, machine: &impl DiskMachine) -> Result<LogId, OpenError> {
+        let owner = machine.owner();
+        if owner != Some(self.replica) {
+            return Err(OpenError::ForeignDatabase { owner });
         }
+
+        let applied = machine.applied();
+        let flushed = self.image.stored();
+        if applied.index < flushed {
+            return Err(OpenError::DatabaseBehind { applied: applied.index, flushed });
+        }
+        Ok(applied)
     }
 
     /// Gives the machine the stored state, if the records contain one.

@@ -35,8 +35,7 @@ pub fn salvage<M: StateMachine>(
     Ok(apply_after(LogIndex::ZERO, &recovered, machine))
 }
 
-/// Like [`salvage()`], for a state on disk. This changes the database, so work on a copy. Afterwards, flush the state
-/// and set [`DiskMachine::applied`] to [`LogId::ZERO`], because the new group begins with a new log.
+/// Like [`salvage()`], for a state on disk. This applies commands to the database, so work on a copy.
 ///
 /// # Errors
 /// See [`OpenError`].
@@ -45,8 +44,7 @@ pub fn salvage_on_disk<M: DiskMachine>(
     machine: M,
 ) -> Result<Salvaged<M>, OpenError> {
     let recovered = recover(records, Kind::on_disk::<M>())?;
-    let applied = machine.applied();
-    recovered.check_database(applied.index)?;
+    let applied = recovered.check_database(&machine)?;
 
     let log = &recovered.restored.log;
     if applied.index > log.before().index && !log.contains(applied) {

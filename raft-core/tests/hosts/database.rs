@@ -10,7 +10,7 @@ use raft_core::durable::{
     DiskMachine, DurableReplica, Export, Flush, Import, Machine, Output, Packet, Record, RestoreError,
     StateMachine, Task, Write,
 };
-use raft_core::{DiskId, LogId, Message, NodeId, Raft, Time};
+use raft_core::{DiskId, LogId, Message, NodeId, Raft, ReplicaId, Time};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mistake {
@@ -37,10 +37,11 @@ fn makes(mistake: Mistake) -> bool {
 #[derive(Clone, Default)]
 pub(crate) struct Database(Arc<Mutex<Contents>>);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Contents {
     history: History,
     applied: LogId,
+    owner: Option<ReplicaId>,
     imported: Vec<u8>,
     /// What the running machine has applied.
     live: History,
@@ -67,6 +68,10 @@ impl Database {
             contents.applied = if is_atomic { applied } else { contents.applied };
         });
         self.transact(|contents| contents.applied = applied);
+    }
+
+    pub(crate) fn copy(&self) -> Self {
+        Self(Arc::new(Mutex::new(self.lock().clone())))
     }
 
     pub(crate) fn open(&self) -> Cache {
@@ -104,6 +109,17 @@ impl DiskMachine for Cache {
         self.applied
     }
 
+    fn owner(&self) -> Option<ReplicaId> {
+        self.database.lock().owner
+    }
+
+    fn claim(&mut self, owner: ReplicaId) -> Result<(), RestoreError> {
+        self.applied = LogId::ZERO;
+        self.database.replace(self.history.clone(), self.applied, true);
+        self.database.transact(|contents| contents.owner = Some(owner));
+        Ok(())
+    }
+
     fn flush(&mut self) -> Flush {
         let history = self.history.clone();
         let applied = self.applied;
@@ -117,7 +133,7 @@ impl DiskMachine for Cache {
         })
     }
 
-    fn export(&mut self, chunk_bytes: usize) -> Export {
+    fn export(&self, chunk_bytes: usize) -> Export {
         let view = self.history.snapshot();
         let database = self.database.clone();
 

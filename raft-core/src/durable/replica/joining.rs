@@ -76,7 +76,7 @@ impl<M: Machine, R> DurableReplica<M, R> {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.raft.log().last_index() == LogIndex::ZERO
     }
 }

@@ -23,7 +23,7 @@ use crate::message::Snapshot;
 /// What a replica knows of its [`DiskMachine`].
 pub(super) struct Disk<M> {
     flush: fn(&mut M) -> Flush,
-    export: fn(&mut M, usize) -> Export,
+    export: fn(&M, usize) -> Export,
     import: fn(&mut M) -> Box<dyn Import>,
     imported: fn(&mut M),
     /// The last index that the machine was given. An entry without a command does not reach the machine.
@@ -132,7 +132,7 @@ impl<M: Machine, R> DurableReplica<M, R> {
 
         if self.raft.offer_snapshot(peer, snapshot).is_ok() {
             disk.exports += 1;
-            let export = (disk.export)(&mut self.machine, self.settings.chunk_bytes());
+            let export = (disk.export)(&self.machine, self.settings.chunk_bytes());
             let upload = Upload::of_export(last, export, Position::start_of_export(disk.exports));
             self.snapshots.uploads.insert(peer, upload);
         }

@@ -23,12 +23,15 @@ use crate::membership::Configuration;
 use crate::raft::Raft;
 use crate::rng::Rng;
 
+/// The same on all founders, because the bytes of an export may depend on the size of its chunks.
+const FIRST_STATE_CHUNK_BYTES: usize = 1 << 20;
+
 impl<M: StateMachine, R> DurableReplica<M, R> {
     /// Opens a replica from all records in its storage, oldest first. A new storage contains only [`Record::format`].
     ///
-    /// - `machine` is the state before the first command, and must be equal on all founders. A founder stores that
-    ///   state at its first start, and every later member receives the state from its leader. So a group can begin with
-    ///   existing data.
+    /// - `machine` is the state before the first command, and its snapshot must have the same bytes on all founders. A
+    ///   founder stores that state at its first start, and every later member receives the state from its leader. So a
+    ///   group can begin with existing data.
     /// - `founders` are the first voters of the group, and must be equal on all founders. A founder stores the list at
     ///   its first start. A replica that is not in the list waits until a leader adds it, so you can pass the same list
     ///   on every node and at every start. A storage that already belongs to a [group](Self::group) ignores the list.
@@ -62,7 +65,8 @@ impl<M: DiskMachine, R> DurableReplica<M, R> {
     /// Like [`DurableReplica::open`], for a state in the host's own database. The replica applies only the commands
     /// after [`DiskMachine::applied`]. The host must run each [`Output::Task`](crate::durable::Output::Task).
     ///
-    /// If the group has several founders, each founder reads its whole first state once, to compare it with the others.
+    /// A founder's first state is whatever its database contains at the first start. If the group has several founders,
+    /// each reads its whole first state once, and their exports must have the same bytes.
     ///
     /// # Errors
     /// See [`OpenError`].
@@ -76,13 +80,15 @@ impl<M: DiskMachine, R> DurableReplica<M, R> {
     ) -> Result<Self, OpenError> {
         settings.validate().map_err(OpenError::Settings)?;
         let mut recovered = recover(records, Kind::on_disk::<M>())?;
-        let applied = machine.applied().index;
-        recovered.check_database(applied)?;
+        if recovered.is_new() {
+            machine.claim(recovered.replica).map_err(OpenError::Database)?;
+        }
+        let applied = recovered.check_database(&machine)?.index;
 
         let is_founding = found(&mut recovered, founders, || {
             let mut fingerprint = Fingerprint::default();
             if founders.voters().len() > 1 {
-                for chunk in machine.export(settings.chunk_bytes()) {
+                for chunk in machine.export(FIRST_STATE_CHUNK_BYTES) {
                     fingerprint.add(&chunk?);
                 }
             }
@@ -186,7 +192,7 @@ fn found<C>(
     *version =
         Version::V2 { group: GroupIdentity::of(image.snapshot.membership.voters()), has_first_state: true };
     if is_new {
-        image.state = first_state().map_err(OpenError::Restore)?;
+        image.state = first_state().map_err(OpenError::Database)?;
     }
     Ok(is_new)
 }

@@ -19,6 +19,9 @@ use crate::entry::{Entry, with_memberships};
 use crate::id::{LogIndex, NodeId, ReplicaId, Term};
 use crate::message::{Message, Snapshot};
 
+const OTHER_FIRST_STATE: &str = "this founder began with another state or version than its leader; if the other \
+     founders work, replace this node's disk, and otherwise found the group again with equal states";
+
 impl<M: Machine, R> DurableReplica<M, R> {
     pub(super) fn on_message(
         &mut self,
@@ -79,14 +82,12 @@ impl<M: Machine, R> DurableReplica<M, R> {
             Message::Snapshot(_) if leaders != own => {
                 Some(format!("the leader has {leaders}, but this node has {own}"))
             }
-            Message::Append(append) if self.is_empty() => {
+            Message::Append(append) => {
                 let [(LogIndex::ZERO, founders), (fingerprint, again), ..] = &append.memberships[..] else {
                     return None;
                 };
                 let differs = founders == again && self.first_state?.0 != fingerprint.as_u64();
-                differs.then(|| {
-                    "the founders began with different states or versions; format them all again".into()
-                })
+                differs.then(|| OTHER_FIRST_STATE.into())
             }
             _ => None,
         }
