@@ -74,8 +74,8 @@ class Group:
         found = until("a leader", lambda: re.search(r"term (\d+), leader (\d+)", self._ask(1, "status")), 60)
         return int(found[1]), int(found[2])
 
-    def peak_mib(self) -> float:
-        return max(process.status("VmHWM") for process in self._processes.values()) / 1024
+    def peak_mib(self, node: int) -> float:
+        return self._processes[node].status("VmHWM") / 1024
 
     def connect(self) -> socket.socket:
         connection = socket.create_connection((self.network.machines[self.status()[1]].address, PORT), 60)
@@ -143,10 +143,11 @@ def _replacement_rows(group: Group, state_bytes: int) -> list[Row]:
     rate = state_bytes / seconds / 1e6
     plain = plain_tcp.bytes_per_second(group.network, 8, [(leader, lost)]) / 1e6
 
-    peak = group.peak_mib()
+    roles = {"the leader": leader, "the new node": lost, "the third node": 6 - leader - lost}
+    peaks = {role: group.peak_mib(node) for role, node in roles.items()}
     return [
         Row("replacing a node: MB/s", [rate], "at least 0.8", rate / plain >= 0.8, "plain TCP", [plain]),
-        Row("the most memory of a process: MiB", [peak], "at most 200", peak <= 200),
+        *(Row(f"the most memory of {role}: MiB", [peak], "at most 200", peak <= 200) for role, peak in peaks.items()),
         Row("p99 of commits meanwhile: ms", [p99], "", True, "the idle link", [before]),
         Row("elections meanwhile", [elections], "none", elections == 0),
     ]

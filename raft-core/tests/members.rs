@@ -158,6 +158,26 @@ fn a_salvaged_database_founds_a_new_group_and_no_longer_opens_with_its_old_recor
     );
 }
 
+#[test]
+fn a_checkpoint_does_not_repeat_the_many_entries_that_arrive_during_a_flush() {
+    let mut records = first_record();
+    let founders = Configuration::new([records[0].replica()]).unwrap();
+    let mut settings = Settings::default();
+    settings.snapshot_bytes = 10 * 32;
+    let state = Database::default().open();
+    let mut replica =
+        DurableReplica::open_on_disk(records.clone(), state, &founders, settings, 0, Time::ZERO).unwrap();
+    append(&mut replica, &mut records, 0);
+
+    replica.take_snapshot();
+    (1..100).for_each(|command| replica.propose(Time::ZERO, command, 0));
+    drain(&mut replica, &mut records);
+
+    let checkpoints = records.iter().filter(|record| record.is_checkpoint());
+    assert_eq!(checkpoints.map(|record| record.entries().len()).max(), Some(0));
+    assert_eq!(replica.raft().log().before().index, LogIndex::new(101));
+}
+
 fn through_postcard(packet: Packet<u64>) -> Option<Packet<u64>> {
     postcard::from_bytes(&postcard::to_stdvec(&packet).unwrap()).ok()
 }

@@ -18,12 +18,12 @@ pub(crate) struct Client(pub(crate) Vec<SocketAddr>);
 impl Client {
     /// A put is never sent twice after it may have been applied, because a late copy could undo another client's put.
     pub(crate) fn put(&self, key: &str, value: &[u8]) -> Result<()> {
-        self.call(&Request::Propose(Command::Put(key.into(), value.into()))).map(drop)
+        self.call(&Request::Propose(Command::Put(key.into(), value.to_vec().into()))).map(drop)
     }
 
     pub(crate) fn get(&self, key: &str) -> Result<Option<Vec<u8>>> {
         match self.call(&Request::Get(key.into()))? {
-            Reply::Value(value) => Ok(value),
+            Reply::Value(value) => Ok(value.map(Vec::from)),
             other => Err(format!("unexpected reply: {other:?}").into()),
         }
     }

@@ -14,7 +14,7 @@ pub(super) fn store(log: &Database, record: &Record<Command>) -> Result<()> {
         transaction.delete_table(RECORDS)?;
     }
 
-    transaction.open_table(RECORDS)?.insert(record.sequence(), super::encode(record).as_slice())?;
+    transaction.open_table(RECORDS)?.insert(record.sequence(), &super::encode(record)[..])?;
     Ok(transaction.commit()?)
 }
 

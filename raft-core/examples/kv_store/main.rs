@@ -30,6 +30,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::str::FromStr;
 
+use bytes::Bytes;
 use raft_core::durable::{DurableReplica, Record, RestoreError, Settings};
 use raft_core::{Configuration, DiskId, NodeId, ReplicaId, Time};
 
@@ -47,8 +48,9 @@ const USAGE: &str = "usage: kv_store format DIRECTORY NODE
        kv_store remove NODE ADDRESS...
        kv_store hand-over|status ADDRESS...";
 
-const FLUSH_BYTES: u64 = 1 << 20;
-const CACHE_BYTES: usize = 16 << 20;
+/// A small flush delays the syncs of the log only briefly.
+const FLUSH_BYTES: u64 = 64 << 10;
+const CACHE_BYTES: usize = 8 << 20;
 
 pub(crate) fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args_os().skip(1).map(|it| it.to_string_lossy().into()).collect();
@@ -124,6 +126,7 @@ fn serve(directory: &Path, address: SocketAddr, founders: &[&str]) -> Result<()>
     settings.snapshot_interval = u64::MAX;
     // Chunks and commands share one connection, so a command should not wait long behind a chunk.
     settings.options.max_append_bytes = 256 << 10;
+    settings.options.max_inflight_bytes = 4 << 20;
 
     let open = |name: &str| {
         let path = directory.join(name);
@@ -156,8 +159,8 @@ fn connect(nodes: &[&str]) -> Result<Client> {
     Ok(Client(nodes.iter().map(|address| parse(address)).collect::<Result<_>>()?))
 }
 
-fn encode(value: &impl serde::Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("the example's types can be encoded")
+fn encode(value: &impl serde::Serialize) -> Bytes {
+    postcard::to_stdvec(value).expect("the example's types can be encoded").into()
 }
 
 /// The standard library seeds its hash keys from the operating system.

@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
+use bytes::Bytes;
 use raft_core::durable::{Outcome, Packet, Refusal};
 use raft_core::{ChangeError, NodeId, ReplicaId};
 use serde::de::DeserializeOwned;
@@ -16,7 +17,8 @@ const MAX_FRAME_BYTES: u32 = 16 << 20;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
-    Put(String, Vec<u8>),
+    /// The log and the state share the bytes of the value.
+    Put(String, Bytes),
     /// Tells all nodes of a further node, so that each later leader can reach it. `None` forgets the node.
     Register(NodeId, Option<Peer>),
 }
@@ -46,7 +48,7 @@ pub(crate) enum Request {
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Reply {
     Done,
-    Value(Option<Vec<u8>>),
+    Value(Option<Bytes>),
     Status(Status),
     /// The request had no effect, for this reason. It may succeed later, or at another node.
     Refused(String),

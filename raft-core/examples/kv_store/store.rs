@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use raft_core::durable::{DiskMachine, Export, Flush, Import, Machine, RestoreError};
 use raft_core::{LogId, NodeId, ReplicaId};
 use redb::{Database, TableDefinition};
@@ -17,7 +18,7 @@ const OWNER: TableDefinition<'_, (), &[u8]> = TableDefinition::new("owner");
 const APPLIED: &str = "\0applied";
 const PEERS: &str = "\0peers";
 
-type Changes = BTreeMap<String, Vec<u8>>;
+type Changes = BTreeMap<String, Bytes>;
 
 pub(super) struct Store {
     database: Arc<Database>,
@@ -40,10 +41,15 @@ impl Store {
         Ok(store)
     }
 
-    pub(super) fn get(&self, key: &str) -> Result<Option<Vec<u8>>> {
+    pub(super) fn get(&self, key: &str) -> Result<Option<Bytes>> {
         match self.changes.get(key).or(self.flushing.get(key)) {
             Some(value) => Ok(Some(value.clone())),
-            None => Ok(self.database.begin_read()?.open_table(PAIRS)?.get(key)?.map(|it| it.value().into())),
+            None => Ok(self
+                .database
+                .begin_read()?
+                .open_table(PAIRS)?
+                .get(key)?
+                .map(|it| it.value().to_vec().into())),
         }
     }
 
@@ -88,7 +94,7 @@ impl DiskMachine for Store {
         self.flush()()?;
 
         let transaction = self.database.begin_write()?;
-        transaction.open_table(OWNER)?.insert((), super::encode(&owner).as_slice())?;
+        transaction.open_table(OWNER)?.insert((), &super::encode(&owner)[..])?;
         Ok(transaction.commit()?)
     }
 
@@ -104,7 +110,8 @@ impl DiskMachine for Store {
         let stored =
             || -> Result<_> { Ok(self.database.begin_read()?.open_table(PAIRS)?.range::<&str>(..)?) };
         let stored = stored().expect("the database can be read");
-        let stored = stored.map(|pair| pair.map(|(key, value)| (key.value().into(), value.value().to_vec())));
+        let stored = stored
+            .map(|pair| pair.map(|(key, value)| (key.value().into(), Bytes::copy_from_slice(value.value()))));
         let mut pairs =
             stored.chain(Changes::clone(&self.flushing).into_iter().chain(self.changes.clone()).map(Ok));
 
@@ -119,7 +126,7 @@ impl DiskMachine for Store {
                 bytes += key.len() + value.len();
                 chunk.insert(key, value);
             }
-            (!chunk.is_empty()).then(|| Ok(super::encode(&chunk)))
+            (!chunk.is_empty()).then(|| Ok(super::encode(&chunk).into()))
         }))
     }
 
@@ -162,7 +169,7 @@ impl Import for Staging {
 fn write(database: &Database, table: TableDefinition<'_, &str, &[u8]>, changes: &Changes) -> Result<()> {
     let transaction = database.begin_write()?;
     let mut table = transaction.open_table(table)?;
-    changes.iter().try_for_each(|(key, value)| table.insert(key.as_str(), value.as_slice()).map(drop))?;
+    changes.iter().try_for_each(|(key, value)| table.insert(key.as_str(), &value[..]).map(drop))?;
 
     drop(table);
     Ok(transaction.commit()?)

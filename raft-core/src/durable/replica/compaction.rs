@@ -9,6 +9,8 @@ use crate::durable::transfers::Congestion;
 use crate::id::{LogId, LogIndex, Time};
 use crate::message::Snapshot;
 
+/// A large checkpoint must be so many times smaller than the records that it replaces.
+const MIN_SHRINKAGE: u64 = 8;
 /// A snapshot may take so many times as long as the last one.
 const MARGIN: u32 = 4;
 /// A state machine encodes at least 10 MB a second.
@@ -109,6 +111,21 @@ impl<M: Machine, R> DurableReplica<M, R> {
 
         has_many_entries && self.applied_bytes >= state_bytes / 2
             || self.applied_bytes >= self.settings.snapshot_bytes.max(state_bytes)
+    }
+
+    /// A checkpoint repeats the entries after its snapshot. If many have arrived during a flush, the next flush is due
+    /// already, and the checkpoint can wait for it.
+    pub(super) fn compact_if_worthwhile(&mut self, image: Image) {
+        let bytes_after = |index| {
+            let sizes = self.entries.after(index).map(|entry| entry_bytes::<M>(&entry.payload));
+            sizes.fold(0, u64::saturating_add)
+        };
+        let repeated = bytes_after(image.snapshot.last.index);
+        let stored = bytes_after(self.snapshots.latest().snapshot.last.index);
+
+        if repeated <= self.settings.snapshot_bytes.max(stored / MIN_SHRINKAGE) {
+            self.compact(image);
+        }
     }
 
     /// Makes `image` the latest snapshot, and drops the entries that no peer needs.

@@ -89,7 +89,7 @@ impl<M: Machine, R> DurableReplica<M, R> {
         }
 
         match done {
-            Done::Flushed(image) => self.compact(image),
+            Done::Flushed(image) => self.compact_if_worthwhile(image),
             Done::Exported { peer, offset, chunks, rest } => {
                 if let Some(upload) = self.snapshots.uploads.get_mut(&peer) {
                     upload.on_exported(offset, chunks, rest);
