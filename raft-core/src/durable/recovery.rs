@@ -3,10 +3,11 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::machine::{RestoreError, StateMachine};
+use super::disk::DiskMachine;
+use super::machine::{Kind, RestoreError, StateMachine};
 use super::record::{Image, Record, Start, Version};
 use crate::entry::{Entry, memberships_of};
-use crate::id::{LogIndex, ReplicaId, Term};
+use crate::id::{LogId, LogIndex, ReplicaId, Term};
 use crate::options::OptionsError;
 use crate::raft::Restored;
 use crate::runs::TermRuns;
@@ -41,8 +42,34 @@ pub enum OpenError {
     },
     /// The state machine could not read the stored snapshot.
     Restore(RestoreError),
+    /// [`DiskMachine::claim`] or the export of the first state has failed.
+    Database(RestoreError),
     /// The settings are not valid.
     Settings(OptionsError),
+    /// Another [version](super::Machine::VERSION) of the state machine wrote the records.
+    Version {
+        /// The version of the records.
+        stored: u32,
+        /// The version of this program.
+        program: u32,
+    },
+    /// The records belong to a state on disk and were opened for a state in memory, or the other way round.
+    Place {
+        /// Whether the records belong to a state on disk.
+        is_on_disk: bool,
+    },
+    /// The database lacks commands that the log has dropped. It is an older copy, or a flush did not sync.
+    DatabaseBehind {
+        /// The index that the database has applied.
+        applied: LogIndex,
+        /// The index that the database had flushed.
+        flushed: LogIndex,
+    },
+    /// The database does not belong to the replica that wrote the records. It was lost or mixed up.
+    ForeignDatabase {
+        /// The replica that has claimed the database, if any.
+        owner: Option<ReplicaId>,
+    },
 }
 
 impl fmt::Display for OpenError {
@@ -62,7 +89,32 @@ impl fmt::Display for OpenError {
                 write!(f, "the entries of record {sequence} do not continue the log")
             }
             Self::Restore(why) => write!(f, "the state machine cannot read the stored snapshot: {why}"),
+            Self::Database(why) => write!(f, "the database cannot be claimed or read: {why}"),
             Self::Settings(why) => write!(f, "the settings are not valid: {why}"),
+            Self::Version { stored, program } => write!(
+                f,
+                "version {stored} of the state machine wrote the records, but this program has version {program}; \
+                 start the earlier program, or convert its state and found a new group"
+            ),
+            Self::Place { is_on_disk: true } => {
+                f.write_str("the records belong to a state on disk; open them with `open_on_disk`")
+            }
+            Self::Place { is_on_disk: false } => {
+                f.write_str("the records belong to a state in memory; open them with `open`")
+            }
+            Self::DatabaseBehind { applied, flushed } => write!(
+                f,
+                "the database has applied index {applied}, but had flushed index {flushed}; replace this node's disk"
+            ),
+            Self::ForeignDatabase { owner: Some(owner) } => {
+                write!(
+                    f,
+                    "the database belongs to replica {owner}, and the records belong to another replica"
+                )
+            }
+            Self::ForeignDatabase { owner: None } => {
+                f.write_str("the database is new, but the records are not; replace this node's disk")
+            }
         }
     }
 }
@@ -80,7 +132,11 @@ pub(super) struct Recovered<C> {
     pub(super) restored: Restored,
 }
 
-pub(super) fn recover<C>(records: impl IntoIterator<Item = Record<C>>) -> Result<Recovered<C>, OpenError> {
+/// `kind` is that of the program.
+pub(super) fn recover<C>(
+    records: impl IntoIterator<Item = Record<C>>,
+    kind: Kind,
+) -> Result<Recovered<C>, OpenError> {
     let mut previous: Option<(ReplicaId, u64)> = None;
     // A gap is an error only if no checkpoint follows: a crash may interrupt the deletion of obsolete records.
     let mut recovered = Err(OpenError::Unformatted);
@@ -119,6 +175,14 @@ pub(super) fn recover<C>(records: impl IntoIterator<Item = Record<C>>) -> Result
     }
 
     let mut state = recovered?;
+    let stored = if state.is_new() { kind } else { state.version.kind() };
+    if stored.is_on_disk != kind.is_on_disk {
+        return Err(OpenError::Place { is_on_disk: stored.is_on_disk });
+    }
+    if stored.version != kind.version {
+        return Err(OpenError::Version { stored: stored.version, program: kind.version });
+    }
+
     state.restored.memberships = memberships_of(&state.entries);
     Ok(state)
 }
@@ -129,9 +193,29 @@ impl<C> Recovered<C> {
         Self { replica, version: Version::V1, sequence: 0, image, entries: Vec::new(), restored }
     }
 
+    /// Whether the storage was only formatted.
+    pub(super) fn is_new(&self) -> bool {
+        self.sequence == 0
+    }
+
+    /// Checks that a database belongs to these records. Returns the last id that it has stored.
+    pub(super) fn check_database(&self, machine: &impl DiskMachine) -> Result<LogId, OpenError> {
+        let owner = machine.owner();
+        if owner != Some(self.replica) {
+            return Err(OpenError::ForeignDatabase { owner });
+        }
+
+        let applied = machine.applied();
+        let flushed = self.image.stored();
+        if applied.index < flushed {
+            return Err(OpenError::DatabaseBehind { applied: applied.index, flushed });
+        }
+        Ok(applied)
+    }
+
     /// Gives the machine the stored state, if the records contain one.
     pub(super) fn restore(&self, machine: &mut impl StateMachine) -> Result<(), OpenError> {
-        let has_first_state = matches!(self.version, Version::V2 { has_first_state: true, .. });
+        let has_first_state = self.version.has_first_state();
         if has_first_state || !self.image.state.is_empty() || self.image.snapshot.last.index > LogIndex::ZERO
         {
             machine.restore(&self.image.state).map_err(OpenError::Restore)?;

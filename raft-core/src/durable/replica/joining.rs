@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use super::{DurableReplica, has_voters};
 use crate::durable::identity::Label;
-use crate::durable::machine::StateMachine;
+use crate::durable::machine::Machine;
 use crate::durable::packet::Body;
 use crate::durable::record::{Image, Version};
 use crate::durable::snapshots::Snapshots;
@@ -17,7 +17,7 @@ use crate::membership::Membership;
 use crate::message::{Message, Snapshot};
 use crate::raft::{Raft, Restored};
 
-impl<M: StateMachine, R> DurableReplica<M, R> {
+impl<M: Machine, R> DurableReplica<M, R> {
     /// Adds the membership to an append for a learner that has no entry yet. Earlier versions ignore that list of an
     /// append.
     pub(super) fn invite(&self, to: NodeId, body: &mut Body<M::Command>) {
@@ -35,18 +35,20 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
     /// another group.
     pub(super) fn is_invited_elsewhere(&self, label: Label, message: &Message) -> bool {
         let Message::Append(append) = message else { return false };
-        let is_other_group = self.group().is_some_and(|own| Some(own) != label.group());
+        // A true founder may be removed and added again before it has an entry. It keeps its first state.
+        let is_misled = match self.group() {
+            Some(own) => Some(own) != label.group(),
+            None => has_voters(&self.snapshots.latest().snapshot),
+        };
         let mut learners = append.memberships.iter().flat_map(|(_, membership)| membership.learners());
 
-        self.is_empty()
-            && (is_other_group || has_voters(&self.snapshots.latest().snapshot))
-            && learners.any(|learner| learner.replica == self.raft.me())
+        self.is_empty() && is_misled && learners.any(|learner| learner.replica == self.raft.me())
     }
 
     /// Drops the identity and the founders, so that this replica can neither campaign nor refuse its leader. Waits for
     /// a later invitation while a write is pending, because the new core takes its vote for durable.
     pub(super) fn forget_group(&mut self) {
-        if !self.writer.is_idle() {
+        if !self.writer.is_idle() || !self.is_state_usable() {
             return;
         }
 
@@ -56,6 +58,8 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         self.raft = Raft::new(self.raft.me(), Membership::none(), options, restored, seed, self.now);
         self.leader = None;
         self.download = None;
+        self.first_state = None;
+        self.was_member = false;
 
         let snapshot = Snapshot { last: LogId::ZERO, membership: Membership::none() };
         self.snapshots = Snapshots::new(Image { snapshot, state: Vec::new() });
