@@ -108,7 +108,9 @@ def measure(rounds: int, scale: float) -> str:
         group = Group(stage)
         group.restart()
         _fill(group, state_bytes)
-        return "\n".join(HEAD + [str(row) for row in _flush_rows(group, rounds) + _replacement_rows(group, state_bytes)])
+        rows = _flush_rows(group, rounds) + _replacement_rows(group, state_bytes)
+
+    return "\n".join(HEAD + [str(row) for row in rows])
 
 
 def _flush_rows(group: Group, rounds: int) -> list[Row]:
