@@ -442,6 +442,7 @@ paths:
                         redrive_position:
                           type: boolean
                           description: Whether the group only records the position of a redrive, and so has no lag
+                  cause: {type: [string, 'null'], description: Why the list is incomplete}
                   complete: {type: boolean, description: False if some groups may be missing}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
