@@ -378,6 +378,7 @@ mod tests {
     }
 
     /// Snapshots and logs of `raft-net` contain these bytes.
+    #[cfg(feature = "serde")]
     #[test]
     fn the_stored_bytes_stay_as_they_are() {
         let mut sessions = Sessions::with_limits(5, 1);
