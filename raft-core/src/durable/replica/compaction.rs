@@ -32,7 +32,7 @@ pub(super) enum Pause {
 impl<M: Machine, R> DurableReplica<M, R> {
     /// Takes a snapshot without waiting for [`Settings::snapshot_interval`](crate::durable::Settings), and shortens the
     /// log. The next write is then a checkpoint. For a state on disk, both follow when the task that flushes the state
-    /// has finished.
+    /// has finished, or after a later flush if more than `snapshot_bytes` of entries have arrived meanwhile.
     ///
     /// Does nothing if no entry was applied since the last snapshot, if the replica does not know the voters yet, or if
     /// a task is writing to the state.
