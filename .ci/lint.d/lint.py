@@ -15,7 +15,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
 PACKAGES = TARGET / "e2e/lint"
-TEST_FOLDERS = {"tests", "testing", "benchmarks", "e2e.d", "package.d"}
+TEST_FOLDERS = {"tests", "testing", "benchmarks", "package.d"}
 
 # Takes files, and returns its complaints.
 Tool = Callable[[list[Path]], list[str]]

@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/checked.py."""
+"""Runs the scenario of support/points/checked.py."""
 
 import pytest
 

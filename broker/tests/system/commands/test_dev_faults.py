@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/dev_broken.py."""
+"""Runs the scenario of support/points/dev_broken.py."""
 
 import pytest
 

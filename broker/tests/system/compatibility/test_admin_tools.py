@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/admin.py."""
+"""Runs the scenario of support/points/admin.py."""
 
 import pytest
 

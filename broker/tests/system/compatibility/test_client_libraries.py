@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/clients.py."""
+"""Runs the scenario of support/points/clients.py."""
 
 import pytest
 

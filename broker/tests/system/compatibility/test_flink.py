@@ -18,7 +18,7 @@ from report import Report
 from stage import Stage, repository
 from until import until
 
-SOURCE = repository() / ".ci/e2e.d/flink/Numbers.java"
+SOURCE = repository() / "broker/tests/system/support/flink/Numbers.java"
 STRATEGIES = ("INCREMENTING", "POOLING")
 PARTITIONS, NUMBERS = 3, 150_000
 # A run takes so many checkpoints before it holds.

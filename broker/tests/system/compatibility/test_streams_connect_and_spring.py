@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/frameworks.py."""
+"""Runs the scenario of support/points/frameworks.py."""
 
 import pytest
 

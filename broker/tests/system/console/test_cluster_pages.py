@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/console.py."""
+"""Runs the scenario of support/points/console.py."""
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Two banks work while brokers and the link are killed at random. Then their cluster is lost.
 
-One bank is Kafka Streams with exactly-once, of .ci/e2e.d/bank, and the other is that of bank.py. Both resume in a
+One bank is Kafka Streams with exactly-once, of support/bank, and the other is that of bank.py. Both resume in a
 restored cluster and in the promoted standby, and must book each transfer of their input once.
 
 New disasters begin for `E2E_FAULTS_SECONDS`. `E2E_SEED=N` repeats the choice of the faults.

@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/groups.py."""
+"""Runs the scenario of support/points/groups.py."""
 
 import pytest
 

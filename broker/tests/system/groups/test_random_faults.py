@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/faults.py."""
+"""Runs the scenario of support/points/faults.py."""
 
 import pytest
 

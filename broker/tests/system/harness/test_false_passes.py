@@ -176,7 +176,7 @@ def test_a_test_that_hangs_fails_and_the_next_test_runs(run_pytest):
 
 
 def test_an_unknown_case_is_refused():
-    command = [sys.executable, repository() / ".ci/e2e.d", "backup-status", "--collect-only"]
+    command = [sys.executable, TESTS / "support", "backup-status", "--collect-only"]
 
     misspelt = run(command, env={"E2E_CASES": "election,unmountd"})
     assert misspelt.returncode == 2
@@ -186,5 +186,5 @@ def test_an_unknown_case_is_refused():
 
 
 def test_each_short_name_leads_to_a_file():
-    files = runpy.run_path(str(repository() / ".ci/e2e.d/__main__.py"))["POINTS"].values()
+    files = runpy.run_path(str(TESTS / "support/__main__.py"))["POINTS"].values()
     assert [file for file in files if not (TESTS / file).is_file()] == []

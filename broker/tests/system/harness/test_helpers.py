@@ -1,3 +1,3 @@
-"""Collects the tests of .ci/e2e.d/selftest.py."""
+"""Collects the tests of support/selftest.py."""
 
 from selftest import *  # noqa: F403

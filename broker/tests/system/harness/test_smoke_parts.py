@@ -6,7 +6,7 @@ import sys
 
 from stage import repository, run
 
-RUNNER = repository() / ".ci/e2e.d"
+RUNNER = repository() / "broker/tests/system/support"
 
 
 def parts(top, group):

@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/greedy.py."""
+"""Runs the scenario of support/points/greedy.py."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/monitored.py."""
+"""Runs the scenario of support/points/monitored.py."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/broker_lost.py."""
+"""Runs the scenario of support/points/broker_lost.py."""
 
 import pytest
 

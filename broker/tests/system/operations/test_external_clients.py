@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/outside.py."""
+"""Runs the scenario of support/points/outside.py."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/lost_majority.py."""
+"""Runs the scenario of support/points/lost_majority.py."""
 
 import pytest
 

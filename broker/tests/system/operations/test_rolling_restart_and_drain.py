@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/maintained.py."""
+"""Runs the scenario of support/points/maintained.py."""
 
 import pytest
 

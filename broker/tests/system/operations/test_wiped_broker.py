@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/wiped.py."""
+"""Runs the scenario of support/points/wiped.py."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/over_http.py."""
+"""Runs the scenario of support/points/over_http.py."""
 
 import pytest
 

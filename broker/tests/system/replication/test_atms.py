@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/atms.py."""
+"""Runs the scenario of support/points/atms.py."""
 
 import pytest
 

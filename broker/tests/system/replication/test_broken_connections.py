@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/links_broken.py."""
+"""Runs the scenario of support/points/links_broken.py."""
 
 import pytest
 

@@ -120,7 +120,7 @@ def _prompt(report: Report, cluster: Cluster) -> None:
 
 
 class Reader:
-    """A client of .ci/e2e.d/clients/README.md, with a topic and a producer of its own."""
+    """A client of support/clients/README.md, with a topic and a producer of its own."""
 
     def __init__(self, stage: Stage, cluster: Cluster, name: str, command: list[object]) -> None:
         self.cluster, self.name = cluster, name

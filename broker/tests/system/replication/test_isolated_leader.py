@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/cut_off.py."""
+"""Runs the scenario of support/points/cut_off.py."""
 
 import pytest
 

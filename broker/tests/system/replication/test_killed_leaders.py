@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/leaders_killed.py."""
+"""Runs the scenario of support/points/leaders_killed.py."""
 
 import pytest
 

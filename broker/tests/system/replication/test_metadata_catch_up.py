@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/managers_behind.py."""
+"""Runs the scenario of support/points/managers_behind.py."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/killed_often.py."""
+"""Runs the scenario of support/points/killed_often.py."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/all_killed.py."""
+"""Runs the scenario of support/points/all_killed.py."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/abuse.py."""
+"""Runs the scenario of support/points/abuse.py."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/malformed.py."""
+"""Runs the scenario of support/points/malformed.py."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/secured.py."""
+"""Runs the scenario of support/points/secured.py."""
 
 import pytest
 

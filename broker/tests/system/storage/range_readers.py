@@ -1,4 +1,4 @@
-"""Reads ranges of records with each client, and returns the lines that .ci/e2e.d/clients/README.md describes."""
+"""Reads ranges of records with each client, and returns the lines that support/clients/README.md describes."""
 
 import asyncio
 import json

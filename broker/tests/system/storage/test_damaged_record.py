@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/damaged.py."""
+"""Runs the scenario of support/points/damaged.py."""
 
 import pytest
 

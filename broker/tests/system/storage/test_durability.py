@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/durability.py."""
+"""Runs the scenario of support/points/durability.py."""
 
 import pytest
 

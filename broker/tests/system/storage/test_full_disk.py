@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/disk_full.py."""
+"""Runs the scenario of support/points/disk_full.py."""
 
 import pytest
 

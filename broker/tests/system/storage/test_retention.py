@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/retention.py."""
+"""Runs the scenario of support/points/retention.py."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The input of the banks in .ci/e2e.d/bank, and the checks of their ledgers."""
+"""The input of the banks in support/bank, and the checks of their ledgers."""
 
 import random
 import sys
@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from stage import repository
 
-SOURCES = repository() / ".ci/e2e.d/bank"
+SOURCES = repository() / "broker/tests/system/support/bank"
 ACCOUNTS = 500
 
 

@@ -1,4 +1,4 @@
-"""The programs that run transactions with a real client, as .ci/e2e.d/clients/README.md describes."""
+"""The programs that run transactions with a real client, as support/clients/README.md describes."""
 
 import shutil
 import subprocess

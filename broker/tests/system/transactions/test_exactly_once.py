@@ -1,6 +1,6 @@
 """A bank books transfers exactly once, while brokers and its own instances fail in a random order.
 
-.ci/e2e.d/bank/README.md describes the three programs.
+support/bank/README.md describes the three programs.
 Kafka Streams runs for `E2E_FAULTS_SECONDS`, and each read-process-write
 loop for a quarter of that. At the end a program dies within a transaction, which only its timeout can end.
 `E2E_SEED=N` repeats the choices of a run.

@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/old_disks.py."""
+"""Runs the scenario of support/points/old_disks.py."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs the scenario of .ci/e2e.d/points/upgraded.py."""
+"""Runs the scenario of support/points/upgraded.py."""
 
 import os
 

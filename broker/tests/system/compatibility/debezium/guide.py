@@ -22,7 +22,7 @@ from .postgres import Postgres
 
 PAGE = "docs/schemas.md"
 HEADING = "\n## Capture database changes\n"
-POM = repository() / ".ci/e2e.d/debezium/pom.xml"
+POM = repository() / "broker/tests/system/support/debezium/pom.xml"
 FILES = {"sql": "setup.sql", "properties": "worker.properties", "json": "connector.json"}
 # The language of the block for postgresql.conf, which the server needs before it starts.
 DATABASE_SETTINGS = "ini"

@@ -1,4 +1,4 @@
-"""The programs of "Groups" in .ci/e2e.d/clients/README.md, and what their members report."""
+"""The programs of "Groups" in support/clients/README.md, and what their members report."""
 
 import re
 import shutil

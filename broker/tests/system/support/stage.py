@@ -30,7 +30,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def repository():
-    return Path(__file__).resolve().parent.parent.parent
+    return Path(__file__).resolve().parents[4]
 
 
 def target_directory():

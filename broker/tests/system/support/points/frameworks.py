@@ -23,7 +23,7 @@ from until import until
 
 TITLE = "Kafka Streams, Kafka Connect and Spring Kafka"
 SECONDS = 1200
-SOURCES = repository() / ".ci/e2e.d/clients/java"
+SOURCES = repository() / "broker/tests/system/support/clients/java"
 PARTITIONS = 2
 WITHIN = 180
 

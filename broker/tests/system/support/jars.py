@@ -9,7 +9,7 @@ from stage import installing, repository, run, target_directory
 @installing("maven")
 def classpath(source):
     """The classpath for `source`, a directory beside this file with a pom.xml. None if java or mvn is missing."""
-    pom = repository() / ".ci/e2e.d" / source / "pom.xml"
+    pom = repository() / "broker/tests/system/support" / source / "pom.xml"
     home = target_directory() / "e2e" / source
     if shutil.which("java") is None:
         return None

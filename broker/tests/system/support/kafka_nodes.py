@@ -34,7 +34,7 @@ def install(source="kafka"):
     """Copies Kafka from Maven's repository, unless that was done before. Returns the directory."""
     if missing := [tool for tool in ("java", "mvn") if shutil.which(tool) is None]:
         sys.exit(f"missing: {' '.join(missing)}\nHint: apt-get install default-jre-headless maven")
-    pom, jars = repository() / f".ci/e2e.d/{source}/pom.xml", target_directory() / f"e2e/{source}"
+    pom, jars = repository() / f"broker/tests/system/support/{source}/pom.xml", target_directory() / f"e2e/{source}"
     done = jars / "pom.xml"
     if not done.exists() or done.read_bytes() != pom.read_bytes():
         shutil.rmtree(jars, ignore_errors=True)

@@ -17,7 +17,7 @@ TITLE = "clients in other languages, from creating a topic to deleting it"
 SECONDS = 300
 WITHIN = 180
 PARTITIONS, RECORDS = 4, 40
-SCRIPTS = repository() / ".ci/e2e.d/clients"
+SCRIPTS = repository() / "broker/tests/system/support/clients"
 BUILT = target_directory() / "e2e/clients"
 # Each client with its program, and with the tool that .ci/setup needs to install it.
 CLIENTS = {
