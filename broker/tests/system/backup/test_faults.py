@@ -19,9 +19,9 @@ import linked
 import stores
 from clients import PythonProducer
 from cluster import Cluster
+from group_faults import take_turns
 from jars import classpath, compiled, short_lived
 from linked import create
-from points.faults import take_turns
 from stage import Process, Stage, binary
 from stores import WITHIN, Rclone
 from system.fault_steps import restart

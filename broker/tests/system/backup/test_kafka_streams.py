@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from jars import classpath, compiled, short_lived
-from points.frameworks import SOURCES
+from java_programs import SOURCES
 from recovery.bucket import WITHIN
 from recovery.site import Site
 from stage import Process

@@ -19,7 +19,7 @@ import connect
 from cluster import Cluster
 from compacted import QUICK, RETRIABLE, Record, updates
 from jars import classpath, short_lived
-from points.frameworks import SOURCES, WITHIN
+from java_programs import SOURCES, WITHIN
 from report import Report
 from stage import Stage
 from system.storage import range_readers

@@ -4,7 +4,7 @@ import pytest
 
 from browser import Browser
 from console.visitor import Api, Visitor
-from points.dev_broken import Broken
+from dev_cluster import Broken
 
 from . import access, groups, large, looks, outage, records, share_groups, topics
 

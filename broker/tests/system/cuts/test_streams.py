@@ -17,8 +17,8 @@ import pytest
 
 import committed
 from clients import PythonProducer
+from group_faults import take_turns
 from jars import classpath, compiled, short_lived
-from points.faults import take_turns
 from raw_client import batch
 from recovery.bucket import WITHIN
 from recovery.site import Site

@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, ShareConsumer, TopicPartition
 
 import wire
 from cluster import ThreeNodes
-from points.over_http import Http
+from http_client import Http
 from until import until
 
 INCREMENTAL_ALTER_CONFIGS, BROKER = 44, 4

@@ -20,10 +20,10 @@ import committed
 import linked
 from clients import PythonProducer
 from cluster import Cluster
+from group_faults import take_turns
 from jars import classpath, compiled, short_lived
 from kafka_nodes import KafkaNodes
 from linked import WITHIN, Link, create, flotilla
-from points.faults import take_turns
 from report import Report
 from stage import Process, Stage
 from system.fault_steps import restart

@@ -16,8 +16,8 @@ import yaml
 import text
 from clients import PythonProducer
 from cluster import NOT_YET
-from points.dev import Dev
-from points.monitored import MARKUP
+from dev_cluster import Dev
+from node_metrics import MARKUP
 from stage import binary, http_get, repository, run, target_directory
 from until import until
 

@@ -4,7 +4,7 @@ import json
 import time
 
 from job_queue.queue import WITHIN, Queue, same, soon, values
-from points.monitored import Metrics
+from node_metrics import Metrics
 from report import Report
 from until import until
 

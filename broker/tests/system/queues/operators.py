@@ -7,7 +7,7 @@ from functools import partial
 from confluent_kafka import Consumer, ShareConsumer, TopicPartition
 
 from job_queue.queue import WITHIN, Queue, same, soon, values
-from points.monitored import Metrics
+from node_metrics import Metrics
 from stage import binary, run
 from until import until
 

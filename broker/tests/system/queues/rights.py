@@ -7,7 +7,7 @@ import ssl
 import time
 
 from job_queue.queue import WITHIN, same, soon
-from points.monitored import Metrics
+from node_metrics import Metrics
 
 PASSWORD = "only for this test"
 RIGHTS = {

@@ -21,10 +21,10 @@ import committed
 from clients import PythonProducer, consumer
 from cluster import NOT_YET, Cluster
 from committed import WITHIN
+from group_faults import take_turns
 from jobs import groups
 from jobs.evidence import Evidence
 from jobs.program import program
-from points.faults import take_turns
 from report import Report
 from stage import Process, Stage, run
 from system.fault_steps import Steps, counted, restart

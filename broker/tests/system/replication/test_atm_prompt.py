@@ -4,7 +4,7 @@ import os
 import select
 import termios
 
-from points.atms import Bank
+from atm_bank import Bank
 from until import until
 
 CURSOR_QUERY = b"\x1b[6n"

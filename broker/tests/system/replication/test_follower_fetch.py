@@ -15,11 +15,11 @@ import pytest
 from confluent_kafka import KafkaError, KafkaException, Producer, TopicPartition
 
 import compacted
+from client_programs import BUILT, SCRIPTS
 from clients import EAGER, PythonProducer, consumer
 from cluster import NOT_YET, Cluster
 from compacted import WITHIN
 from jars import classpath, short_lived
-from points.clients import BUILT, SCRIPTS
 from report import Report
 from stage import Stage, http_get
 from until import until

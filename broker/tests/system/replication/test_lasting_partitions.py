@@ -12,7 +12,7 @@ import pytest
 
 import compacted
 from job_queue.queue import Queue, same, soon, values
-from points.monitored import Metrics
+from node_metrics import Metrics
 from report import Report
 from switchboard import Switchboard
 from system.transactions import views

@@ -8,7 +8,7 @@ from confluent_kafka.schema_registry import SchemaRegistryClient
 
 from browser import Browser
 from console.visitor import Visitor
-from points.dev_broken import Broken
+from dev_cluster import Broken
 from schemas import orders
 from schemas.registry import WITHIN, Registry, framed
 from stage import run

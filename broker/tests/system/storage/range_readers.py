@@ -16,11 +16,11 @@ from kafka import KafkaConsumer
 from kafka import TopicPartition as PythonPartition
 
 import compacted
+from client_programs import BUILT, CLIENTS, SCRIPTS
 from cluster import Cluster
 from compacted import WITHIN, Record
+from http_client import Http
 from jars import classpath, short_lived
-from points.clients import BUILT, CLIENTS, SCRIPTS
-from points.over_http import Http
 from report import Report
 from stage import run
 from until import until

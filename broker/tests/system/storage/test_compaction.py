@@ -19,7 +19,7 @@ import wire
 from cluster import NOT_YET, Cluster
 from compacted import MINUTE_MS, QUICK, WITHIN, Record, survivors, updates
 from jars import classpath
-from points.monitored import Metrics
+from node_metrics import Metrics
 from report import Report
 from stage import binary, run
 from until import until

@@ -15,9 +15,9 @@ from confluent_kafka import KafkaException, Producer, TopicPartition
 
 import replicas
 import rising
+from atm_bank import Bank
 from clients import consumer
 from cluster import Cluster
-from points.atms import Bank
 from report import Report
 from stage import Stage, binary, run
 from steady import Stream

@@ -26,7 +26,7 @@ import verify  # noqa: E402
 import wire  # noqa: E402
 from clients import KcatProducer, PythonProducer, read_all, read_all_with_kcat  # noqa: E402
 from confluent_kafka import Producer  # noqa: E402
-from points.faults import lost_commits  # noqa: E402
+from group_faults import lost_commits  # noqa: E402
 from report import Report  # noqa: E402
 from soak.usage import cached_descriptors, is_flat  # noqa: E402
 from stage import Stage, run  # noqa: E402

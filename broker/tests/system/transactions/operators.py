@@ -14,7 +14,7 @@ from confluent_kafka import Producer as Librdkafka
 import compacted
 from cluster import NOT_YET, Cluster
 from jars import short_lived
-from points.monitored import Metrics
+from node_metrics import Metrics
 from report import Report
 from stage import Stage, binary, run
 from system.differential.cases.requests import delete_records

@@ -6,9 +6,9 @@ from kafka.record import MemoryRecords
 
 import compacted
 import replicas
+from client_programs import CLIENTS
 from cluster import Cluster
 from compacted import MINUTE_MS, QUICK, Record
-from points.clients import CLIENTS
 from report import Report
 from stage import binary, run
 from system.storage import range_readers

@@ -4,8 +4,8 @@ import shutil
 import subprocess
 import sys
 
+from client_programs import BUILT, SCRIPTS
 from jars import classpath, compiled, short_lived
-from points.clients import BUILT, SCRIPTS
 from report import Report
 from stage import Stage
 from until import until

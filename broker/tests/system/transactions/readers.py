@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from cluster import Cluster
 from compacted import difference
-from points.over_http import Http
+from http_client import Http
 from report import Report
 from transactions.raw import WITHIN, Producer, unkeyed
 from until import until

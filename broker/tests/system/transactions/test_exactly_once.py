@@ -25,8 +25,8 @@ from clients import PythonProducer, consumer
 from cluster import Cluster
 from committed import WITHIN, Follower, Records
 from compacted import difference
+from group_faults import FREEZE, take_turns
 from jars import classpath, compiled, short_lived
-from points.faults import FREEZE, take_turns
 from report import Report
 from stage import Stage, run
 from system.fault_steps import Steps, counted, restart

@@ -15,7 +15,7 @@ import pytest
 
 import wire
 from cluster import Cluster
-from points.monitored import Metrics
+from node_metrics import Metrics
 from report import Report
 from transactions import raw
 

@@ -13,20 +13,21 @@ import migration
 import rising
 import stored_jobs
 import stored_state
+from archives import FIXTURES
 from cluster import NOT_YET, Cluster
 from compacted import feature_level
 from held import HeldTopics
-from points import old_disks
 from reserved import ReservedName
 from stage import binary, run
 from system.differential.connection import Connection
 from system.harness.commands import WITHIN
 from system.harness.node import Node
+from points.old_disks import read_queue
 from until import until
 
 READERS = {
     "v1": migration.read_queue,
-    "queue": old_disks.read_queue,
+    "queue": read_queue,
     "nodes": stored_state.read,
     "jobs": stored_jobs.read,
 }
@@ -45,7 +46,7 @@ def needs_old_build(test):
 
 
 def unpack(stage, fixture):
-    with tarfile.open(old_disks.FIXTURES / f"{fixture}.tar.xz") as archive:
+    with tarfile.open(FIXTURES / f"{fixture}.tar.xz") as archive:
         archive.extractall(stage.dir)
 
 

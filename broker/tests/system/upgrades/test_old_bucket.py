@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import linked
-from points.old_disks import FIXTURES, essential
+from archives import FIXTURES, essential
 from recovery.bucket import WITHIN
 from recovery.site import Site
 from system.backup.case import CLEANED, KEPT, TIERED, Case

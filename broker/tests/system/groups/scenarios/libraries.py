@@ -5,8 +5,8 @@ import shutil
 import sys
 from collections.abc import Iterator
 
+from client_programs import BUILT, SCRIPTS
 from jars import classpath, compiled, short_lived
-from points.clients import BUILT, SCRIPTS
 from report import Report
 from stage import Stage
 from system.transactions.programs import Program

@@ -2,7 +2,7 @@
 
 import json
 
-from points.atms import Bank
+from atm_bank import Bank
 from stage import Stage
 
 from ..observer import WITHIN, Observer

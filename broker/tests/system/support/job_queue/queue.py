@@ -2,7 +2,7 @@
 
 import json
 
-from points.over_http import Http
+from http_client import Http
 from until import until
 
 WITHIN = 60

@@ -5,29 +5,18 @@ compression. docs/clients.md says what passes.
 """
 
 import shutil
-import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import wire
+from client_programs import BUILT, CLIENTS
 from clients import read_all
 from cluster import Cluster
-from stage import repository, run, target_directory
+from stage import run
 
 TITLE = "clients in other languages, from creating a topic to deleting it"
 SECONDS = 300
 WITHIN = 180
 PARTITIONS, RECORDS = 4, 40
-SCRIPTS = repository() / "broker/tests/system/support/clients"
-BUILT = target_directory() / "e2e/clients"
-# Each client with its program, and with the tool that .ci/setup needs to install it.
-CLIENTS = {
-    "aiokafka": ([sys.executable, SCRIPTS / "aiokafka/script.py"], "python3"),
-    "KafkaJS": (["node", SCRIPTS / "kafkajs/script.js"], "npm"),
-    "franz-go": ([BUILT / "go/franz-go"], "go"),
-    "sarama": ([BUILT / "go/sarama"], "go"),
-    "kafka-go": ([BUILT / "go/kafka-go"], "go"),
-    "rskafka": ([BUILT / "rskafka/debug/rskafka-script"], "cargo"),
-}
 
 
 def play(stage, report):

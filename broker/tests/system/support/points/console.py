@@ -4,8 +4,8 @@ import json
 
 from browser import Browser
 from cluster import Cluster
-from points.dev_broken import Broken
-from points.over_http import Http
+from dev_cluster import Broken
+from http_client import Http
 from until import until
 
 TITLE = "the console in a browser: brokers, a topic, a broker that is killed, and the buttons of `broker dev`"

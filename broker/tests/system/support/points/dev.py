@@ -4,8 +4,6 @@ It uses three clients: kcat (an old librdkafka), confluent-kafka (a new one) and
 """
 
 import os
-import signal
-import time
 
 from kafka import KafkaConsumer, KafkaProducer
 from kafka import TopicPartition as Partition
@@ -14,53 +12,13 @@ import text
 import verify
 from clients import PythonProducer, read_all, read_all_with_kcat
 from cluster import NOT_YET
+from dev_cluster import Dev
 from stage import binary, run
 from until import until
 
 TITLE = "broker dev, and three unmodified clients"
 SECONDS = 240
-READY_PROMISED = 2.0
-STOP_WITHIN = 20
 LINES = 2_000
-
-
-class Dev:
-    """`broker dev` on fifteen free ports in a row."""
-
-    def __init__(self, stage, report, name, *flags):
-        self.base = _fifteen_in_a_row(stage)
-        self.bootstrap = ",".join(f"127.0.0.1:{self.base + offset}" for offset in range(3))
-        self.temporary = stage.dir / f"{name}-tmp"
-        self.temporary.mkdir()
-        self.process = stage.process(
-            name,
-            [binary("broker"), "dev", "--base-port", self.base, *flags],
-            env={"TMPDIR": str(self.temporary)},
-        )
-        self.report = report
-
-    def start(self):
-        """Waits until it prints the lines to copy. From then on kcat must find the cluster at the first try."""
-        begin = time.monotonic()
-        self.process.start()
-        until("the lines to copy are printed", lambda: "topic describe" in self.printed(), 60, every=0.005)
-        self.report.figure("from `broker dev` to the lines to copy", time.monotonic() - begin, READY_PROMISED)
-        listed = run(["kcat", "-b", f"127.0.0.1:{self.base}", "-L"], within=20)
-        self.report.check(
-            "kcat -L lists three brokers at once",
-            " 3 brokers:" in listed.stdout,
-            f"{len(listed.stdout.splitlines())} lines {listed.stderr}",
-        )
-        return self
-
-    def printed(self):
-        return self.process.log_since()
-
-    def interrupt(self):
-        """Ctrl-C."""
-        self.process.signal(signal.SIGINT)
-        status = self.process.child.wait(STOP_WITHIN)
-        self.report.check("Ctrl-C ends it cleanly", status == 0, f"exit status {status}")
 
 
 def play(stage, report):
@@ -191,7 +149,3 @@ def _topics(report, bootstrap):
     report.check(
         "`topic describe` fails for a topic that does not exist (exit status 1)", topic("describe", "nowhere").returncode == 1
     )
-
-
-def _fifteen_in_a_row(stage):
-    return stage.consecutive_ports(15)

@@ -3,25 +3,21 @@
 `broker dev` once ran all nodes in one process, so none of them could fail alone.
 """
 
-import json
 import os
 import signal
 import time
-import urllib.error
-import urllib.request
 from pathlib import Path
 
 import text
 import verify
 from clients import PythonProducer, read_all
 from cluster import NOT_YET
-from points.dev import Dev
-from stage import binary, http_get, run
+from dev_cluster import TOPIC, Broken
+from stage import binary, run
 from until import until
 
 TITLE = "broker dev while a person kills, pauses and cuts off its nodes"
 SECONDS = 240
-TOPIC = "watched"
 PARTITIONS = 6
 LINES = 400_000
 LINES_PER_SECOND = 2_000
@@ -142,51 +138,3 @@ def _state(pid):
         return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0]
     except OSError:
         return ""
-
-
-class Broken(Dev):
-    """`broker dev` with the requests that break and repair its nodes."""
-
-    def __init__(self, stage, report, name, *flags):
-        super().__init__(stage, report, name, *flags)
-        self.manager_http = {101 + offset: self.base + 9 + offset for offset in range(3)}
-        self.last_nodes = {}
-
-    def act(self, node, action, via=102, headers=None):
-        """Returns the status and the sentence."""
-        self.nodes()
-        url = f"http://127.0.0.1:{self.manager_http[via]}/v1/dev/nodes/{node}/{action}"
-        try:
-            with urllib.request.urlopen(urllib.request.Request(url, b"", headers or {}), timeout=10) as answer:
-                return answer.status, answer.read().decode().strip()
-        except urllib.error.HTTPError as error:
-            return error.code, error.read().decode().strip()
-
-    def status(self, via=102):
-        return json.loads(http_get(f"http://127.0.0.1:{self.manager_http[via]}/v1/dev")[1])
-
-    def shown(self, node, via=102):
-        return next(shown for shown in self.status(via)["nodes"] if shown["id"] == node)
-
-    def leader(self):
-        """The broker that leads partition 0. `None` while they elect one, or move the lead."""
-        listed = json.loads(run(["kcat", "-b", self.bootstrap, "-L", "-J", "-t", TOPIC], within=20, check=True).stdout)
-        leader = next(part["leader"] for part in listed["topics"][0]["partitions"] if part["partition"] == 0)
-        return None if leader == -1 else leader
-
-    def wait_leader(self):
-        return until("partition 0 has a leader", self.leader, 30, ignoring=NOT_YET)
-
-    def wait_healthy(self, when):
-        def healthy():
-            status = json.loads(http_get(f"http://127.0.0.1:{self.manager_http[102]}/v1/status")[1])
-            return status["problems"] == [] and status["partitions"] == []
-
-        until(f"the cluster is healthy {when}", healthy, 60, ignoring=NOT_YET)
-
-    def nodes(self):
-        """The process id of each node that runs."""
-        children = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text().split()
-        words = {int(pid): Path(f"/proc/{pid}/cmdline").read_text().split("\0") for pid in children}
-        self.last_nodes = {int(argv[3]): pid for pid, argv in words.items() if len(argv) > 3}
-        return self.last_nodes

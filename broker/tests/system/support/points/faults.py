@@ -7,7 +7,6 @@ group has given its partitions to others. The clients are of different families,
 """
 
 import collections
-import heapq
 import os
 import random
 import signal
@@ -20,6 +19,7 @@ import text
 import verify
 from clients import KafkaPythonProducer, Member, PythonProducer, group_clients, read_all
 from cluster import Cluster
+from group_faults import FREEZE, lost_commits, take_turns
 from until import until
 
 TITLE = "a consumer group and idempotent producers through random faults"
@@ -28,8 +28,6 @@ SECONDS = int(240 + 1.5 * LASTS)
 TOPIC, PARTITIONS = "lines", 12
 GROUP, MEMBERS = "readers", 5
 LINES_PER_SECOND = 300  # for each producer
-# Seconds for which a member is frozen. Its session ends after 6.
-FREEZE = (7, 10)
 
 
 def play(stage, report):
@@ -70,17 +68,6 @@ def play(stage, report):
     offsets.stop()
     members = [member for place in places for member in place.members]
     check_group(report, members, offsets, read)
-
-
-def take_turns(*plays):
-    """Runs generators. Each yields the number of seconds until its next step."""
-    due = [(time.monotonic(), number, play) for number, play in enumerate(plays)]
-    while due:
-        at, number, play = heapq.heappop(due)
-        time.sleep(max(0.0, at - time.monotonic()))
-        pause = next(play, None)
-        if pause is not None:
-            heapq.heappush(due, (time.monotonic() + pause, number, play))
 
 
 def break_brokers(brokers, chance, end, happened):
@@ -170,34 +157,6 @@ class CommittedOffsets(threading.Thread):
     def stop(self):
         self.enough.set()
         self.join()
-
-
-def lost_commits(went_back, notes):
-    """Yields the offsets that went back although no member has committed the lower one in the meantime.
-
-    A member that was frozen can put the group back. librdkafka sends a commit with the generation that it is in by then,
-    not with the one in which it has read the records. So the broker cannot recognise such a commit.
-    """
-    ends = {}
-    for own in notes:
-        for place, end in _commits(own):
-            ends[place] = max(end, ends.get(place, end))
-    for partition, before, found, since in went_back:
-        if ends.get((partition, found), since) <= since:
-            yield f"partition {partition}: {found} after {before}"
-
-
-def _commits(notes):
-    """Yields each commit of a member, and when it was confirmed. If it was not, it may take effect at any time."""
-    begun = []
-    for note in notes:
-        if "committed" in note:
-            yield from ((place, note["at"]) for place in begun)
-            begun = []
-        elif "commits" in note:
-            yield from ((place, float("inf")) for place in begun)
-            begun = [tuple(place) for place in note["commits"]]
-    yield from ((place, float("inf")) for place in begun)
 
 
 def check_producers(report, producers, read):

@@ -18,14 +18,13 @@ from clients import consumer, read_all
 from cluster import Cluster
 from connect import Worker
 from jars import classpath, short_lived
-from stage import binary, repository, run
+from java_programs import SOURCES, WITHIN
+from stage import binary, run
 from until import until
 
 TITLE = "Kafka Streams, Kafka Connect and Spring Kafka"
 SECONDS = 1200
-SOURCES = repository() / "broker/tests/system/support/clients/java"
 PARTITIONS = 2
-WITHIN = 180
 
 
 def play(stage, report):

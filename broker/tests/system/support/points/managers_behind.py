@@ -8,7 +8,7 @@ import time
 
 from cluster import NOT_YET, Cluster
 from confluent_kafka.admin import AdminClient, NewTopic
-from points.monitored import Metrics
+from node_metrics import Metrics
 from until import until
 
 TITLE = "a manager and a broker return after the others have dropped the beginning of the metadata's log"

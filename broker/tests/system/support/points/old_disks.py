@@ -9,7 +9,6 @@ The point `old-bucket` writes and reads the kind `bucket`.
 import json
 import os
 import tarfile
-from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
@@ -19,8 +18,9 @@ import rising
 import stored_jobs
 import stored_queues
 import stored_state
+from archives import FIXTURES, essential
+from atm_bank import Bank
 from cluster import Cluster
-from points.atms import Bank
 from stage import Stage, binary, run
 from steady import Stream
 from until import until
@@ -28,7 +28,6 @@ from until import until
 TITLE = "the disks of each release are read"
 # The offsets in a fixture are older than their retention. Coordinators first look for those after ten minutes.
 SECONDS = 500
-FIXTURES = Path(__file__).resolve().parent.parent / "fixtures"
 # With each, its records in a partition. The second has enough bytes for two snapshots.
 RECORDS = {Stream("small", 2, 1, 64): 100, Stream("large", 1, 1, 500_000, retention_bytes=1_500_000): 80}
 GROUP, PASSWORD = "readers", "the password of ann"
@@ -66,10 +65,6 @@ def _pack(stage, path):
     with tarfile.open(path, "x:xz", preset=9) as archive:
         for name in names:
             archive.add(stage.dir / name, name, recursive=False, filter=essential)
-
-
-def essential(file):
-    return None if Path(file.name).name in ("ballast", "admin-token") else file
 
 
 def _write_queue(stage):

@@ -13,9 +13,9 @@ from kafka import KafkaConsumer, KafkaProducer
 from kafka.errors import TopicAuthorizationFailedError
 
 import logins
+from client_programs import BUILT, CLIENTS
 from cluster import Cluster
 from jars import classpath
-from points.clients import BUILT, CLIENTS
 from provider import Provider
 from stage import binary, run
 from until import until
