@@ -22,7 +22,7 @@ from stage import binary, run
 from system.differential.connection import Connection
 from system.harness.commands import WITHIN
 from system.harness.node import Node
-from points.old_disks import read_queue
+from system.upgrades.test_old_disks import read_queue
 from until import until
 
 READERS = {

@@ -1,4 +1,4 @@
-<!-- Kafka Connect and Debezium's connector for PostgreSQL, for docs/schemas.md and points/debezium.py. -->
+<!-- Kafka Connect and Debezium's connector for PostgreSQL, for docs/schemas.md and test_debezium.py. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>e2e</groupId>

@@ -1,4 +1,4 @@
-<!-- Apache Flink and its connector for Kafka, for points/flink.py. -->
+<!-- Apache Flink and its connector for Kafka, for test_flink.py. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>e2e</groupId>

@@ -1,4 +1,4 @@
-<!-- Apache Kafka's own command-line tools for points/admin.py, and Kafka Connect for points/frameworks.py. -->
+<!-- Apache Kafka's own command-line tools for test_admin_tools.py, and Kafka Connect for test_streams_connect_and_spring.py. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>e2e</groupId>

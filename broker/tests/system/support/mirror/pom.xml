@@ -1,4 +1,4 @@
-<!-- MirrorMaker 2, for points/mirrored.py. -->
+<!-- MirrorMaker 2, for test_mirror_maker.py. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>e2e</groupId>

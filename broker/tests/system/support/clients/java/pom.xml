@@ -1,4 +1,4 @@
-<!-- Kafka Streams and Spring Kafka, for points/frameworks.py. -->
+<!-- Kafka Streams and Spring Kafka, for test_streams_connect_and_spring.py. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>e2e</groupId>

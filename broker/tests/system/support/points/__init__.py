@@ -1,1 +1,0 @@
-"""The end-to-end tests, one module each, with `TITLE`, `SECONDS` (the time limit) and `play(stage, report)`."""
