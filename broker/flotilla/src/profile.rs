@@ -188,6 +188,7 @@ mod tests {
         assert_eq!(bootstrap(&[("bootstrap", "v"), ("profile", "prod")], "f topic list"), "v");
         assert_eq!(bootstrap(&[("bootstrap", "v")], "f topic list -b x"), "x");
         assert_eq!(flag("http", PROFILES, &[], "f cluster status --profile prod").unwrap(), "m n");
+        assert_eq!(flag("http", PROFILES, &[], "f cluster status --profile prod --admin x").unwrap(), "x");
     }
 
     #[test]

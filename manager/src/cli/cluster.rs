@@ -186,6 +186,7 @@ pub struct Managers {
     /// The HTTP addresses of managers. The command uses the first manager that can handle the request.
     #[arg(
         long,
+        visible_alias = "admin",
         value_name = "HOST:PORT,...",
         value_delimiter = ',',
         value_parser = address::remote::<MANAGER_HTTP_PORT>,

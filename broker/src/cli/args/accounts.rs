@@ -24,7 +24,7 @@ pub struct AccountArgs {
     pub token_file: Option<PathBuf>,
     /// The HTTP addresses of the managers that accept the token. Default: port 8101 of each host in --bootstrap that
     /// has the port 9092.
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',',
+    #[arg(long, visible_alias = "admin", value_name = "HOST:PORT,...", value_delimiter = ',',
           value_parser = address::remote::<MANAGER_HTTP_PORT>)]
     pub http: Vec<HostPort>,
 }

@@ -72,7 +72,8 @@ pub struct DevNodeArgs {
     /// The node's id: 1, 2 and so on for brokers, and 101 to 103 for managers.
     pub id: u64,
     /// The HTTP addresses of the managers, or the address `control` of an ephemeral cluster.
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = address::remote::<MANAGER_HTTP_PORT>, default_value = DEFAULT_HTTP)]
+    #[arg(long, visible_alias = "admin", value_name = "HOST:PORT,...", value_delimiter = ',',
+          value_parser = address::remote::<MANAGER_HTTP_PORT>, default_value = DEFAULT_HTTP)]
     pub http: Vec<HostPort>,
 }
 

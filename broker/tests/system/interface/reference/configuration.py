@@ -85,7 +85,7 @@ mixing two clusters or two identities:
   If that profile also has `token-file`, `flotilla cluster` uses this token, and the other commands use the login."""  # noqa: E501
 PROFILE_KEYS = {
     "bootstrap": "`--bootstrap`, the Kafka addresses of brokers",
-    "admin": "`--http` of `flotilla cluster`, `user`, `acl` and `dev kill`, the HTTP addresses of managers",
+    "admin": "`--admin` of `flotilla cluster`, `user`, `acl` and `dev kill`, the HTTP addresses of managers",
     "certs": "`--certs`",
     "user": "`--user`. Without `password-file`, the command asks for the password",
     "password-file": "`--password-file`",
