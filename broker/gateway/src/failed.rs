@@ -121,6 +121,7 @@ pub async fn retry_idempotent<T, F: Future<Output = Result<T, Failed>>>(
 
 /// Nothing has changed, and another attempt may succeed later.
 pub(crate) fn unavailable(why: &str) -> HttpError {
+    let why = why.trim_end_matches("; try again");
     HttpError::new(StatusCode::SERVICE_UNAVAILABLE, format!("{why}; try again later"))
 }
 

@@ -135,6 +135,10 @@ paths:
                     items: {$ref: '#/components/schemas/Config'}
                     description: Null without `describe-configs` on the topic
                   is_queue: {type: boolean, description: Whether a share group of the same name reads the topic}
+                  dead_letter_sources:
+                    type: array
+                    items: {type: [string, 'null']}
+                    description: The share groups whose dead letters the topic stores. A name is null without `describe` on that group
                   link:
                     type: object
                     description: Present only while the topic is linked to another cluster
@@ -599,6 +603,7 @@ paths:
                 type: object
                 required: [jobs, more]
                 properties:
+                  generation: {$ref: '#/components/schemas/Generation'}
                   more: {type: boolean, description: 'Whether the list continues. A page ends at `max` or after 3 seconds'}
                   next_cursor: {type: [string, 'null'], description: Selects the next page. Null at the end of the list}
                   keys:
@@ -666,6 +671,8 @@ paths:
           description: Instead of `job`, cancels all unfinished jobs with this key. Repeat while `more` is true
         - {name: key_base64, in: query, schema: {type: string}, description: The same for a key in base64}
         - {name: running, in: query, schema: {type: boolean}, description: Cancels running jobs too}
+        - {name: held, in: query, schema: {type: boolean}, description: Changes nothing unless each of the jobs is held}
+        - {$ref: '#/components/parameters/generation'}
       responses:
         '200':
           description: OK
@@ -848,6 +855,7 @@ paths:
         - {name: job, in: query, schema: {type: string}, description: 'Up to 100 job ids, such as `0:17,0:18`'}
         - {name: all, in: query, schema: {type: boolean}, description: Includes the scheduled jobs}
         - {name: running, in: query, schema: {type: boolean}, description: Ends the locks of running jobs too}
+        - {$ref: '#/components/parameters/generation'}
       responses:
         '200':
           description: OK
@@ -1004,6 +1012,7 @@ paths:
                 required: [dead_letter_topic, dead_letters, next]
                 properties:
                   dead_letter_topic: {type: string}
+                  generation: {$ref: '#/components/schemas/Generation'}
                   dead_letters:
                     type: array
                     items:
@@ -1053,6 +1062,7 @@ paths:
         - {name: job, in: query, schema: {type: string}, description: 'Up to 100 job ids, such as `0:17,0:18`'}
         - {name: partition, in: query, schema: {type: integer}, description: 'With `offset`, replaces `job`'}
         - {name: offset, in: query, schema: {type: integer}, description: The dead letter's offset}
+        - {$ref: '#/components/parameters/generation'}
       responses:
         '200':
           description: OK
@@ -1101,6 +1111,7 @@ paths:
           schema: {type: boolean}
           description: >-
             Also sends the record at a job's offset if the dead letter cannot prove that this record is the job
+        - {$ref: '#/components/parameters/generation'}
       responses:
         '200':
           description: OK
@@ -1928,6 +1939,11 @@ components:
     queue: {name: queue, in: path, required: true, schema: {type: string}}
     group: {name: group, in: path, required: true, schema: {type: string}}
     name: {name: name, in: path, required: true, schema: {type: string}, description: The user's name}
+    generation:
+      name: generation
+      in: query
+      schema: {type: string}
+      description: The `generation` of the response that listed the job. If it is out of date, nothing is changed
   responses:
     Text: {description: Plain text, content: {text/plain: {schema: {type: string}}}}
     Invalid:
@@ -1968,6 +1984,9 @@ components:
         name: {type: string}
         partitions: {type: integer}
         replicas: {type: integer}
+    Generation:
+      type: string
+      description: Changes when the topic or the dead-letter topic is replaced, after which the same ids mean other jobs
     JobDetails:
       type: object
       required: [id, state, attempts, due_ms, failed_ms, awaits_redrive, reason, identity]
@@ -1983,6 +2002,7 @@ components:
         due_ms: {type: [integer, 'null']}
         locked_until_ms: {type: [integer, 'null'], description: When the lock of a running job ends}
         failed_ms: {type: [integer, 'null']}
+        generation: {$ref: '#/components/schemas/Generation'}
         awaits_redrive: {type: boolean, description: False once a failed job is redriven or discarded}
         blocked_by:
           type: [string, 'null']

@@ -11,7 +11,7 @@ import { button } from "./widgets.js";
  * `letter` and `status` are known if a failed job comes from a list, and `awaits_redrive` if it was looked up.
  * @typedef {import("./job.js").Summary & {
  *   state: string, letter?: {partition: number, offset: number}, status?: "ready" | "uncertain" | "missing",
- *   awaits_redrive?: boolean
+ *   awaits_redrive?: boolean, generation: string
  * }} Job
  */
 
@@ -23,8 +23,11 @@ export function summary(job) {
   return jobSummary(job, job.value === undefined ? "The value is not shown" : undefined);
 }
 
-/** A job that starts while its dialog is open must keep its lock. @param {Job} job @returns {Record<string, string>} */
-const scope = (job) => (job.state === "running" ? { running: "true" } : {});
+/**
+ * The parameters that select an unfinished job. A job that starts while its dialog is open must keep its lock.
+ * @param {Job} job @returns {Record<string, string>}
+ */
+const scope = ({ id, generation, state }) => ({ job: id, generation, ...(state === "running" && { running: "true" }) });
 
 /** @param {Job} job */
 const lockWarning = (job) =>
@@ -46,8 +49,8 @@ function cancel(job, reload) {
     dismiss: "Keep the job",
     destroys: true,
     async submit() {
-      const [partition, offset] = id.split(":");
-      const query = new URLSearchParams({ consumer: group, partition, offset, ...scope(job) });
+      // Someone may retry a held job while the dialog is open.
+      const query = new URLSearchParams({ consumer: group, held: String(isHeld), ...scope(job) });
       await data(`${path`/topics/${topic}/cancel`}?${query}`, { method: "POST" });
       reload();
       return `Job ${id} was ${isHeld ? "discarded" : "cancelled"}.`;
@@ -93,14 +96,15 @@ const stillWaits = ({ cause, blocked_by }) =>
 function retry(job, reload) {
   const { group, id } = job;
   const isHeld = job.state === "held";
+  const isRunning = job.state === "running";
   const effect = "The job keeps its place before the other jobs of its key. If it fails again, it is held again.";
 
   openDialog({
-    title: `Run job ${id} of ${group} now?`,
+    title: isRunning ? `End the lock of job ${id} of ${group}?` : `Run job ${id} of ${group} now?`,
     content: [summary(job), ...(isHeld ? [warning(effect)] : lockWarning(job))],
-    action: isHeld ? "Retry the job" : "Run now",
+    action: isHeld ? "Retry the job" : isRunning ? "End the lock" : "Run now",
     async submit() {
-      const target = `${path`/queues/${group}/retry`}?${new URLSearchParams({ job: id, ...scope(job) })}`;
+      const target = `${path`/queues/${group}/retry`}?${new URLSearchParams(scope(job))}`;
       /** @type {{not_ready?: NotReady[]}} */
       const { not_ready: [waits] = [] } = await data(target, { method: "POST" });
       reload();

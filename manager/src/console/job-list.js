@@ -32,7 +32,7 @@ const SEARCH_INTERVAL_MS = 30_000;
 const START = { source: "" };
 
 /** @param {Job} job */
-const rowKey = ({ group, topic, id, letter }) => JSON.stringify([group, topic, id, letter]);
+const rowKey = ({ group, topic, generation, id, letter }) => JSON.stringify([group, topic, generation, id, letter]);
 
 /** The box that opens any job of a queue. @param {string} queue @param {() => void} reload */
 function opener(queue, reload) {

@@ -11,6 +11,7 @@ import { PAGE_ROWS } from "./table.js";
  * @property {(query: Record<string, string>, signal: AbortSignal) => Promise<{jobs: Job[], cursor?: string}>} read
  */
 
+/** @typedef {{partition: number, offset: number}} Letter */
 /** @typedef {{source: string, cursor?: string}} Place Where a page begins. */
 /** @typedef {{jobs: Job[], errors: unknown[], next?: Place}} Page */
 
@@ -22,9 +23,9 @@ export const unfinishedJobs = (group, topic, filter) => ({
   name: `1 ${group} ${topic}`,
   async read(query, signal) {
     const parameters = new URLSearchParams({ consumer: group, ...query, ...filter });
-    /** @type {{jobs: Job[], next_cursor: string | null}} */
-    const { jobs, next_cursor } = await data(`${path`/topics/${topic}/jobs`}?${parameters}`, { signal });
-    return { jobs: jobs.map((job) => ({ ...job, group, topic })), cursor: next_cursor ?? undefined };
+    /** @type {{jobs: Job[], next_cursor: string | null, generation: string}} */
+    const { jobs, next_cursor, generation } = await data(`${path`/topics/${topic}/jobs`}?${parameters}`, { signal });
+    return { jobs: jobs.map((job) => ({ ...job, group, topic, generation })), cursor: next_cursor ?? undefined };
   },
 });
 
@@ -33,12 +34,12 @@ export const deadLetters = (group, topic) => ({
   name: `2 ${group} ${topic}`,
   async read(query, signal) {
     const target = `${path`/topics/${topic}/dead-letters`}?${new URLSearchParams({ consumer: group, ...query })}`;
-    /** @type {{dead_letters: (Job & {partition: number, offset: number})[], next_cursor: string | null}} */
-    const { dead_letters, next_cursor } = await data(target, { signal });
+    /** @type {{dead_letters: (Job & Letter)[], next_cursor: string | null, generation: string}} */
+    const { dead_letters, next_cursor, generation } = await data(target, { signal });
 
     /** @type {Job[]} */
     const jobs = dead_letters.map(({ partition, offset, ...job }) => {
-      return { ...job, group, topic, state: "failed", letter: { partition, offset } };
+      return { ...job, group, topic, generation, state: "failed", letter: { partition, offset } };
     });
     return { jobs, cursor: next_cursor ?? undefined };
   },

@@ -62,7 +62,9 @@ async function lookUp(queue, id) {
   if (!/^\d+:\d+$/.test(id)) return byDeduplicationId();
 
   try {
-    return await data(path`/queues/${queue}/jobs/${id}`);
+    const job = await data(path`/queues/${queue}/jobs/${id}`);
+    const other = await byDeduplicationId().catch(() => job);
+    return { ...job, namesake: other.id === id ? null : `Job ${other.id} has the deduplication id ${id}.` };
   } catch (error) {
     if (!hasStatus(error, 400, 404)) throw error;
     return byDeduplicationId().catch((other) => Promise.reject(hasStatus(other, 404) ? error : other));
@@ -92,9 +94,16 @@ export function showJob(queue, id, buttonsOf = () => "") {
   return dialog;
 }
 
+/** @param {{state: string, awaits_redrive: boolean, behind_transaction?: boolean}} job */
+function stateText({ state, awaits_redrive, behind_transaction }) {
+  if (state === "failed" && !awaits_redrive) return "failed, and since redriven or discarded";
+  return behind_transaction ? `${state}, behind an open transaction` : state;
+}
+
 /** @param {any} job As the schema `JobDetails` of the OpenAPI document describes it. */
 const entriesOf = (job) => [
-  ...entry("State", job.state + (job.behind_transaction ? ", behind an open transaction" : "")),
+  ...entry("Note", job.namesake),
+  ...entry("State", stateText(job)),
   ...entry("Blocked by", job.blocked_by && `job ${job.blocked_by}, which is ${job.blocker_state ?? "finished"}`),
   ...timeEntry("Timestamp", job.timestamp_ms),
   ...timeEntry("Due", job.due_ms),

@@ -17,6 +17,7 @@ import { hint } from "./widgets.js";
 /**
  * @typedef {object} Backlog
  * @property {string} topic
+ * @property {string} generation
  * @property {string} key
  * @property {number} blocked
  * @property {{id: string, state: State, due_ms: number | null} | null} [first]
@@ -42,7 +43,8 @@ function columns(group, reload) {
   }
 
   /** @param {Backlog} _ */
-  const action = ({ topic, key, first }) => (first ? jobButtons({ ...first, group, topic, key }, reload) : "");
+  const action = ({ topic, generation, key, first }) =>
+    first ? jobButtons({ ...first, group, topic, generation, key }, reload) : "";
 
   return [
     { title: "Key", cell: (backlog) => keyLink(group, backlog), className: "job" },
@@ -64,13 +66,13 @@ export function keysTab(signal, { group, partitions }, onChange) {
   /** Each list of jobs comes with the keys, and that of failing jobs is usually empty. @param {string} topic */
   async function keysOf(topic) {
     const query = new URLSearchParams({ consumer: group, state: "failing", max: "1" });
-    /** @type {{keys?: Backlog[]}} */
-    const { keys = [] } = await data(`${path`/topics/${topic}/jobs`}?${query}`, { signal });
-    return keys.map((backlog) => ({ ...backlog, topic }));
+    /** @type {{keys?: Backlog[], generation: string}} */
+    const { keys = [], generation } = await data(`${path`/topics/${topic}/jobs`}?${query}`, { signal });
+    return keys.map((backlog) => ({ ...backlog, topic, generation }));
   }
 
   /** @type {Table<Backlog>} */
-  const table = new Table("Held and blocked keys", ({ topic, key }) => `${topic}/${key}`, columns(group, refresh));
+  const table = new Table("Held and blocked keys", (it) => `${it.generation}/${it.key}`, columns(group, refresh));
   const problem = freshness();
   const reload = poll(signal, INTERVAL_MS, problem.report, async () => {
     table.update((await Promise.all(topics.map(keysOf))).flat(), "No key is held, and no job is blocked.");

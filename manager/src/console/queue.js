@@ -49,7 +49,7 @@ export const queueFigures = (jobs, workers) => ({
 export const deadLetterTopic = ({ configs }) =>
   configs?.find(({ name }) => name === "errors.deadletterqueue.topic.name")?.value;
 
-/** The queues whose failed jobs a dead-letter queue contains, in words. @param {import("./group.js").Group} group */
+/** The queues whose failed jobs a topic contains, in words. @param {{dead_letter_sources?: (string | null)[]}} _ */
 export const sourcesOf = ({ dead_letter_sources = [] }) =>
   [...new Set(dead_letter_sources.map((name) => name ?? "a queue that you may not see"))].join(" and ");
 

@@ -2,7 +2,7 @@
 
 import { data, path } from "./api.js";
 import { openDialog, warning } from "./dialog.js";
-import { duration, number } from "./format.js";
+import { duration, number, total } from "./format.js";
 import { jobSummary } from "./job.js";
 import { count } from "./page.js";
 import { deadLetterTopic, sourcesOf } from "./queue.js";
@@ -18,8 +18,10 @@ const forceChoice = () =>
   ]);
 
 /** The parameters that select a failed job. @param {Job} job @returns {Record<string, string>} */
-export const letterOf = ({ id, letter }) =>
-  letter ? { partition: String(letter.partition), offset: String(letter.offset) } : { job: id };
+export const letterOf = ({ id, letter, generation }) => ({
+  ...(letter ? { partition: String(letter.partition), offset: String(letter.offset) } : { job: id }),
+  generation,
+});
 
 /** Returns what it has done, in words. @param {string} topic @param {Record<string, string>} parameters */
 async function send(topic, parameters) {
@@ -36,13 +38,16 @@ async function send(topic, parameters) {
 }
 
 /** A dead-letter queue without a dead-letter topic of its own sends its jobs back. @param {Group} group */
-function effect(group) {
-  const sources = deadLetterTopic(group) ? "" : sourcesOf(group);
-  const limit = "A redrive sends up to 1,000 jobs, as new records, and continues where the last redrive stopped.";
-  if (sources) return `This sends the failed jobs of ${sources} back to where they failed. ${limit}`;
+async function effect(group) {
+  const names = deadLetterTopic(group) ? [] : (group.dead_letter_sources ?? []);
+  const owners = names.length ? await Promise.all(names.map((name) => name && data(path`/groups/${name}`))) : [group];
+  const awaiting = total(owners.map((owner) => owner?.awaiting_redrive ?? null));
 
-  const awaiting = group.awaiting_redrive;
-  return awaiting == null ? limit : `Failed jobs that await a redrive: ${number(awaiting)}. ${limit}`;
+  return [
+    names.length ? `This sends the failed jobs of ${sourcesOf(group)} back to where they failed. ` : "",
+    awaiting === null ? "" : `Failed jobs that await a redrive: ${number(awaiting)}. `,
+    "A redrive sends up to 1,000 jobs, as new records, and continues where the last redrive stopped.",
+  ].join("");
 }
 
 /** @param {string} name @param {() => void} reload */
@@ -52,11 +57,11 @@ export function redrive(name, reload) {
   const force = forceChoice();
 
   /** @param {Group} group */
-  function content(group) {
+  async function content(group) {
     const topics = new Set(group.partitions.map(({ topic }) => topic));
     topic.append(...[...topics].map((name) => new Option(name)));
     const places = row(field("Jobs of topic", topic), field("To topic", to));
-    return [warning(effect(group)), places, field("If other groups read that topic", force)];
+    return [warning(await effect(group)), places, field("If other groups read that topic", force)];
   }
 
   openDialog({

@@ -12,6 +12,7 @@ import { leaderWarnings } from "./gaps.js";
 import { heldBack, stallWarning, transactionsHref } from "./held.js";
 import { linkBanner } from "./link.js";
 import { count, make, show, write } from "./page.js";
+import { sourcesOf } from "./queue.js";
 import { deleteQueue } from "./queue-actions.js";
 import { recordsTab } from "./records.js";
 import { sendRecord } from "./send.js";
@@ -43,6 +44,7 @@ import { badge, bar, button, field, figures, heading, input, summary } from "./w
  * @property {Config[] | null} configs
  * @property {Link} [link]
  * @property {boolean} [is_queue]
+ * @property {(string | null)[]} [dead_letter_sources]
  */
 
 /** @param {Partition} partition */
@@ -173,13 +175,19 @@ function addPartitions({ name, partitions }, reload) {
 }
 
 /** @param {Topic} topic */
-function deleteTopic({ name, partitions }) {
+function deleteTopic(topic) {
+  const { name, partitions } = topic;
   const held = total(partitions.map(records));
+  const sources = sourcesOf(topic);
+  const forQueues =
+    `This is the dead-letter topic of ${sources}. The failed jobs can then no longer be redriven, and jobs that ` +
+    "fail later stay unfinished until the topic is created again.";
   const typed = typedName("topic", name);
   openDialog({
     title: `Delete topic ${name}?`,
     content: [
       warning(`This deletes ${held === null ? "all its records" : count(held, "record")}. It cannot be undone.`),
+      sources && warning(forQueues),
       typed.element,
     ],
     action: "Delete topic",

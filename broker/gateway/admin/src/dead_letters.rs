@@ -49,7 +49,7 @@ impl AwaitingCounts {
 }
 
 impl Admin {
-    fn dead_letter_topic(&self, group: &str) -> Option<String> {
+    pub(crate) fn dead_letter_topic(&self, group: &str) -> Option<String> {
         let settings = self.backend.group_settings(group);
         settings.get(&DEAD_LETTER_TOPIC).filter(|name| !name.is_empty()).map(str::to_owned)
     }
@@ -64,10 +64,23 @@ impl Admin {
         sources.into_iter().map(|group| Some(group).filter(may_see)).collect()
     }
 
-    /// Checks the right to read a group's dead letters.
+    /// Checks the right to read a group's dead letters. The error omits the topic's name, which the user may not know.
     pub(crate) fn check_letter_reader(&self, principal: &Principal, group: &str) -> Result<(), HttpError> {
         let Some(letters) = self.dead_letter_topic(group) else { return Ok(()) };
         self.check(principal, Operation::Read, Resource::Topic(&letters))
+            .map_err(|error| naming(error, &format!("with the dead letters of '{group}'")))
+    }
+
+    /// Checks the right to move the position up to which a group's dead letters are redriven or discarded.
+    pub(crate) fn check_position_reader(
+        &self,
+        principal: &Principal,
+        group: &str,
+        topic: &str,
+    ) -> Result<(), HttpError> {
+        let position = position_group(group, topic);
+        self.check(principal, Operation::Read, Resource::Group(&position))
+            .map_err(|error| naming(error, &format!("'{position}'")))
     }
 
     /// Checks the right to redrive or discard a group's dead letters, which finishes them in a dead-letter queue.
@@ -116,6 +129,11 @@ impl Admin {
     }
 }
 
+/// Completes a refusal whose resource is not named in the request.
+fn naming(error: HttpError, resource: &str) -> HttpError {
+    HttpError::new(error.status, format!("{} {resource}", error.message))
+}
+
 pub(crate) async fn list(
     State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
@@ -127,6 +145,7 @@ pub(crate) async fn list(
         dead_letter_topic: &'a str,
         #[serde(flatten)]
         jobs: FailedJobs,
+        generation: String,
     }
 
     let query = Query::parse(
@@ -145,13 +164,16 @@ pub(crate) async fn list(
 
     gateway.check_reader(&principal, &topic, group)?;
     gateway.topic(&topic).await?;
+    gateway.check_letter_reader(&principal, group)?;
+    let generation = gateway.generation(group, &topic);
+
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
     let mailbox = gateway.for_lists().mailbox(group, &topic).await.map_err(refusal)?;
     let dead_letter_topic = mailbox.dead_letter_topic();
     gateway.check(&principal, Operation::Read, Resource::Topic(dead_letter_topic))?;
 
     let jobs = mailbox.page(key.as_deref(), first, &paging).await.map_err(queues::refusal)?;
-    Ok(json(StatusCode::OK, &Listed { dead_letter_topic, jobs }))
+    Ok(json(StatusCode::OK, &Listed { dead_letter_topic, jobs, generation }))
 }
 
 pub(crate) async fn discard(
@@ -160,7 +182,7 @@ pub(crate) async fn discard(
     Path(topic): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["consumer", "job", "partition", "offset"])?;
+    let query = Query::parse(&uri, &["consumer", "job", "partition", "offset", "generation"])?;
     let group = consumer(query.text("consumer"))?;
     let ids = job_ids(&query)?;
     let letter = letter(&query)?;
@@ -171,9 +193,10 @@ pub(crate) async fn discard(
     }
 
     gateway.check_reader(&principal, &topic, group)?;
-    gateway.check(&principal, Operation::Read, Resource::Group(&position_group(group, &topic)))?;
+    gateway.check_position_reader(&principal, group, &topic)?;
     gateway.check_letter_remover(&principal, group).await?;
     gateway.topic(&topic).await?;
+    gateway.check_generation(&query, group, &topic)?;
 
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
     let jobs = gateway.queues.jobs(group, &topic).await?;

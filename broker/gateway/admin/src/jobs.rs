@@ -16,6 +16,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::admin::Admin;
+use crate::generation::WithGeneration;
 use crate::queues::refusal;
 
 /// The most jobs in one list.
@@ -49,9 +50,12 @@ pub(crate) async fn list(
 
     gateway.check_reader(&principal, &name, group)?;
     gateway.topic(&name).await?;
+    let generation = gateway.generation(group, &name);
     let jobs = gateway.for_lists().jobs(group, &name).await?;
+
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
-    Ok(json(StatusCode::OK, &jobs.list(&wanted, &paging).await.map_err(refusal)?))
+    let jobs = jobs.list(&wanted, &paging).await.map_err(refusal)?;
+    Ok(json(StatusCode::OK, &WithGeneration { jobs, generation }))
 }
 
 /// The page that the parameters `max`, `order` and `cursor` select.
@@ -75,11 +79,12 @@ pub(crate) async fn show(
     let id = job_id(&id).map_err(|error| {
         HttpError::invalid(format!("{}. For a deduplication id, use /queues/QUEUE/jobs?id=ID", error.message))
     })?;
+    let generation = gateway.generation(&name, &name);
     let jobs = gateway.shown_jobs(&principal, &name).await?;
 
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
     let job = jobs.show(id, Some(Instant::now() + SEARCH_WITHIN)).await.map_err(refusal)?;
-    Ok(json(StatusCode::OK, &job))
+    Ok(json(StatusCode::OK, &WithGeneration { jobs: job, generation }))
 }
 
 /// Shows the job that has the deduplication id in the parameter `id`.
@@ -92,12 +97,13 @@ pub(crate) async fn show_identified(
     let id = deduplication_id(&Query::parse(&uri, &["id"])?)?;
     let id =
         id.ok_or_else(|| HttpError::invalid("specify the job's deduplication id, as in id=invoice-17"))?;
+    let generation = gateway.generation(&name, &name);
     let jobs = gateway.shown_jobs(&principal, &name).await?;
 
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
     let found = jobs.find(&id).await.map_err(refusal)?;
     let job = jobs.show(found.id, Some(Instant::now() + SEARCH_WITHIN)).await.map_err(refusal)?;
-    Ok(json(StatusCode::OK, &job.with_cancellation(found.state)))
+    Ok(json(StatusCode::OK, &WithGeneration { jobs: job.with_cancellation(found.state), generation }))
 }
 
 pub(crate) async fn cancel(
@@ -108,7 +114,18 @@ pub(crate) async fn cancel(
 ) -> Result<Response, HttpError> {
     let query = Query::parse(
         &uri,
-        &["consumer", "job", "id", "partition", "offset", "key", "key_base64", "running"],
+        &[
+            "consumer",
+            "job",
+            "id",
+            "partition",
+            "offset",
+            "key",
+            "key_base64",
+            "running",
+            "held",
+            "generation",
+        ],
     )?;
     let running = IfRunning::from_flag(query.flag("running")?);
     let group = consumer(query.text("consumer"))?;
@@ -124,9 +141,14 @@ pub(crate) async fn cancel(
     }
 
     let jobs = gateway.group_jobs(&principal, &name, group).await?;
+    gateway.check_generation(&query, group, &name)?;
     if let Some(id) = id {
         let found = jobs.find(&id).await.map_err(refusal)?;
         ids.push(if group == name { found.to_cancel().map_err(refusal)? } else { found.id });
+    }
+
+    if query.flag("held")? {
+        check_held(&jobs, &ids).await?;
     }
 
     let (changed, more) = match key {
@@ -141,13 +163,29 @@ pub(crate) async fn cancel(
     Ok(json(StatusCode::OK, &json!({"cancelled": !jobs.is_empty(), "jobs": jobs, "more": more})))
 }
 
+async fn check_held(jobs: &Jobs, ids: &[JobId]) -> Result<(), HttpError> {
+    if ids.is_empty() {
+        return Err(HttpError::invalid("held cannot be combined with a key"));
+    }
+
+    for &id in ids {
+        if !jobs.is_held(id).await.map_err(refusal)? {
+            return Err(HttpError::new(
+                StatusCode::CONFLICT,
+                format!("job {id} is not held, so nothing was changed"),
+            ));
+        }
+    }
+    Ok(())
+}
+
 pub(crate) async fn retry(
     State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["job", "all", "running"])?;
+    let query = Query::parse(&uri, &["job", "all", "running", "generation"])?;
     let running = IfRunning::from_flag(query.flag("running")?);
     let ids = job_ids(&query)?;
     let includes_scheduled = query.flag("all")?;
@@ -156,6 +194,7 @@ pub(crate) async fn retry(
     }
 
     let jobs = gateway.queue_jobs(&principal, &name).await?;
+    gateway.check_generation(&query, &name, &name)?;
     let (retried, not_ready) = if ids.is_empty() {
         (jobs.retry_all(includes_scheduled, running).await.map_err(refusal)?, Vec::new())
     } else {

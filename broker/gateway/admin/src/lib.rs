@@ -6,6 +6,7 @@
 //! - `consumers`, `shared`: register a consumer. `dead_letters`: counts, lists and discards its failed jobs.
 //!   `redrive`: sends them again.
 //! - `queues`: creates, lists, pauses and deletes queues. `jobs`: shows and changes their jobs.
+//!   `generation`: refuses a change to a job of a deleted topic.
 //! - `monitor`, `metrics`, `uncommitted`: the series and the notice that name a topic or a group.
 #![forbid(unsafe_code)]
 
@@ -15,6 +16,7 @@ mod admin;
 mod cluster;
 mod consumers;
 mod dead_letters;
+mod generation;
 mod group;
 mod group_configs;
 mod groups;

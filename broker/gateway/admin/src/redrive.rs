@@ -11,7 +11,7 @@ use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::offsets::consumer;
 use broker_gateway::query::Query;
-use broker_queues::redrive::{LetterId, RedriveCounts, RedriveError, RedriveRequest, position_group};
+use broker_queues::redrive::{LetterId, RedriveCounts, RedriveError, RedriveRequest};
 use manager_metadata::access::{Operation, Resource};
 use tokio::time::Instant;
 
@@ -31,7 +31,7 @@ pub(crate) async fn redrive(
 ) -> Result<Response, HttpError> {
     let query = Query::parse(
         &uri,
-        &["consumer", "max", "to", "force", "job", "partition", "offset", "include_uncertain"],
+        &["consumer", "max", "to", "force", "job", "partition", "offset", "include_uncertain", "generation"],
     )?;
     let most = query.number("max", 1..=LETTERS_MAX)?.unwrap_or(LETTERS_MAX);
     let group = consumer(query.text("consumer"))?;
@@ -69,6 +69,7 @@ pub(crate) async fn redrive(
     for &wanted in &requests {
         check(&gateway, &principal, wanted).await?;
     }
+    gateway.check_generation(&query, group, &topic)?;
 
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
     let may_see = |group: &str| gateway.may(&principal, Operation::Describe, &Resource::Group(group));
@@ -127,7 +128,7 @@ async fn check(gateway: &Admin, principal: &Principal, wanted: RedriveRequest<'_
     let RedriveRequest { group, topic, target, .. } = wanted;
 
     gateway.check_reader(principal, topic, group)?;
-    gateway.check(principal, Operation::Read, Resource::Group(&position_group(group, topic)))?;
+    gateway.check_position_reader(principal, group, topic)?;
     gateway.check(principal, Operation::Write, Resource::Topic(target))?;
     gateway.check_letter_remover(principal, group).await?;
 

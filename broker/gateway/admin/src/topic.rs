@@ -54,6 +54,7 @@ pub(crate) async fn describe(
         gateway.backend.topic_configs(&name).filter(|_| may_see_configs).map(|configs| described(&configs));
     let mut shown = json!({"name": name, "partitions": partitions.collect::<Value>(), "configs": configs});
     shown["is_queue"] = gateway.is_queue(&principal, &name).into();
+    shown["dead_letter_sources"] = json!(gateway.dead_letter_sources(&principal, &name));
     if let Some(link) = gateway.link(&topic.name, &numbers).await {
         shown["link"] = link;
     }

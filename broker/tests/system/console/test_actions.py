@@ -57,6 +57,65 @@ def test_a_button_acts_on_the_job_that_its_row_shows_now(node, api, visitor):
     visitor.completes("that this job is retried", "Job 0:3 is due now.")
 
 
+@pytest.mark.parametrize(
+    ("flags", "tab", "label"),
+    [
+        ([], "jobs", "Cancel job"),
+        (["--delay", "1d"], "jobs", "Run now"),
+        ([], "failed", "Discard"),
+        ([], "failed", "Redrive"),
+    ],
+)
+def test_an_open_dialog_leaves_the_job_of_a_new_queue_alone(node, api, visitor, flags, tab, label):
+    def create():
+        node.run("queue", "create", "mail")
+        node.run("queue", "send", "mail", "a", *flags)
+        reject(api, "mail", int(tab == "failed"))
+        visitor.sees("the queue's failed jobs", lambda: listed(node, "mail")["failed"], int(tab == "failed"))
+        return api("GET", "/queues/mail/jobs/0:0")
+
+    create()
+    visitor.visit(f"#/queues/mail/{tab}")
+    visitor.click(label, "tbody button")
+    node.run("queue", "delete", "mail", "--yes")
+    new_job = create()
+
+    visitor.is_refused("that the job is gone", "was replaced after the job was listed")
+    assert api("GET", "/queues/mail/jobs/0:0") == new_job
+
+
+def test_a_held_job_that_was_retried_meanwhile_is_not_discarded(node, api, visitor):
+    node.run("queue", "create", "orders", "--ordered", "--on-failure=hold")
+    node.run("queue", "send", "orders", "--key", "ann", "a", "b")
+    reject(api, "orders")
+
+    visitor.visit("#/queues/orders/failed")
+    visitor.click("Discard", "tbody button")
+    node.run("queue", "retry", "orders", "0:0")
+    visitor.is_refused("that the job was retried", "0:0 is not held")
+    assert api("GET", "/queues/orders/jobs/0:0")["state"] == "waiting"
+
+    reject(api, "orders")
+    visitor.completes("that a held job is discarded", "Job 0:0 was discarded.")
+
+
+def test_dialogs_say_what_a_name_also_stands_for(node, api, visitor):
+    node.run("queue", "create", "mail")
+    node.run("queue", "send", "mail", "a")
+    node.run("queue", "send", "mail", "--id", "0:0", "b")
+    reject(api, "mail")
+    visitor.sees("a dead letter", lambda: listed(node, "mail")["failed"], 1)
+    node.run("queue", "discard", "mail", "0:0")
+
+    visitor.visit("#/queues/mail?job=0:0")
+    visitor.reads("the other job", ".job-details", "Job 0:1 has the deduplication id 0:0.")
+    visitor.reads("why the job has no buttons", ".job-details", "failed, and since redriven or discarded")
+
+    visitor.visit("#/topics/mail.dead")
+    visitor.click("Delete topic")
+    visitor.reads("the queue that needs the topic", "dialog", "the dead-letter topic of mail")
+
+
 def test_enter_only_previews_a_change_that_deletes_records(node, api, visitor):
     browser = visitor.browser
     api("POST", "/topics", name="orders", partitions=1)

@@ -64,5 +64,6 @@ def test_a_dead_letter_queue_says_whose_jobs_it_purges_and_redrives(stage, start
 
     visitor.click("Redrive")
     visitor.reads("where a redrive sends the jobs", "dialog .warning", "the failed jobs of mail back")
+    visitor.reads("how many jobs it sends", "dialog .warning", "await a redrive: 2.")
     visitor.completes("that the jobs are redriven", "Redrove 2 jobs.")
     assert [counts(sqs, url) for url in (mail, letters)] == [(2, 0, 0), (0, 0, 0)]
