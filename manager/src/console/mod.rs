@@ -3,13 +3,16 @@
 //! The program contains the files, and the page loads nothing else: the headers forbid it. It reads `/v1` as every
 //! other client does, and inserts what it gets as text, never as HTML.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::LazyLock;
+
 use axum::Router;
-use axum::extract::Request;
+use axum::extract::{Path, Request};
 use axum::http::header::{
     ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, VARY, WWW_AUTHENTICATE,
     X_CONTENT_TYPE_OPTIONS,
 };
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -106,10 +109,32 @@ const FILES: &[(&str, &str, &str)] = &[
 const SCRIPT: &str = "text/javascript";
 const LOGIN_PAGE: &str = include_str!("login.html");
 
+/// Changes with the content of any file.
+static VERSION: LazyLock<String> =
+    LazyLock::new(|| format!("{:x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(FILES)));
+/// The page loads its scripts from the folder of their version, so that a browser can keep them.
+static HOME_PAGE: LazyLock<String> = LazyLock::new(|| {
+    include_str!("console.html").replace("/console.js", &format!("/files/{}/console.js", *VERSION))
+});
+
 pub(crate) fn routes() -> Router {
-    FILES.iter().fold(Router::new(), |routes, (path, kind, content)| {
+    let versioned = Router::new().route("/files/{version}/{name}", get(versioned_file));
+    FILES.iter().fold(versioned, |routes, (path, kind, content)| {
         routes.route(path, get(async move || file(kind, content)))
     })
+}
+
+async fn versioned_file(Path((version, name)): Path<(String, String)>) -> Response {
+    let Some((_, kind, content)) = FILES.iter().find(|(path, ..)| path[1..] == name) else {
+        return StatusCode::NOT_FOUND.into_response();
+    };
+
+    // Behind a load balancer, a manager can be asked for the files of another version. A browser must not keep those.
+    let mut response = file(kind, content);
+    if version == *VERSION {
+        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("max-age=31536000, immutable"));
+    }
+    response
 }
 
 /// Whether a script of the console has sent a request. See `session.js`.
@@ -141,7 +166,7 @@ pub(crate) async fn offer_login(request: Request, next: Next) -> Response {
 /// `GET /`: the console for browsers, and a list of pages for all others.
 pub(crate) async fn home(headers: HeaderMap) -> Response {
     let mut response = match is_browser(&headers) {
-        true => file("text/html", include_str!("console.html")),
+        true => file("text/html", &HOME_PAGE),
         false => PAGES.into_response(),
     };
     response.headers_mut().insert(VARY, ACCEPT.as_str().parse().expect("a header name is a value"));

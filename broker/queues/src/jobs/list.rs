@@ -65,13 +65,7 @@ pub struct Job {
 
 impl Job {
     pub(super) fn new(partition: i32, record: &Content, range: &JobRange, known: &UnfinishedJobs) -> Self {
-        let (state, due_ms) = match range.state {
-            None => {
-                let due_ms = known.due_ms(record.timestamp_ms);
-                (if due_ms.is_some() { JobState::Scheduled } else { JobState::Waiting }, due_ms)
-            }
-            Some(state) => (state, range.due_ms),
-        };
+        let (state, due_ms) = state_of(record, range, known);
         let offset = record.offset.as_i64();
         let reason = known.reasons.get(known.reasons.partition_point(|(offsets, _)| offsets.end <= offset));
         let shown = |bytes: &Bytes| start_of(bytes, SHOWN_BYTES);
@@ -94,6 +88,16 @@ impl Job {
             is_unread: range.state.is_none(),
         }
     }
+}
+
+/// A job's state and due time. If the group has not read the job yet, they follow from its timestamp.
+fn state_of(record: &Content, range: &JobRange, known: &UnfinishedJobs) -> (JobState, Option<i64>) {
+    if let Some(state) = range.state {
+        return (state, range.due_ms);
+    }
+
+    let due_ms = known.due_ms(record.timestamp_ms);
+    (if due_ms.is_some() { JobState::Scheduled } else { JobState::Waiting }, due_ms)
 }
 
 /// Which unfinished jobs to list. The default selects all.
@@ -280,8 +284,10 @@ impl Jobs {
                     let range = ranges_from(offset).first().filter(|range| range.offsets.contains(&offset));
                     let Some(range) = range.filter(|_| has_key) else { continue };
 
-                    let job = Job::new(partition, &record, range, known);
-                    if query.admits(job.state) && (scan.visit)(job).is_break() {
+                    let (state, _) = state_of(&record, range, known);
+                    if query.admits(state)
+                        && (scan.visit)(Job::new(partition, &record, range, known)).is_break()
+                    {
                         return Ok(ControlFlow::Break(offset + 1));
                     }
                 }

@@ -130,3 +130,15 @@ def test_a_tail_reads_a_partition_that_is_added_meanwhile(node, api, visitor):
     api("PATCH", "/topics/orders", partitions=2)
     produce(node, "orders", [{"value": "new", "partition": 1}])
     visitor.sees("the first record of the new partition", visitor.values, ["new"])
+
+
+def test_a_second_visit_downloads_no_script_unless_the_version_differs(visitor):
+    scripts = "return performance.getEntriesByType('resource').filter(it => it.name.endsWith('.js'))"
+    for _ in range(2):
+        visitor.browser.open("about:blank")
+        visitor.visit("#/topics")
+        visitor.reads("the page", ".card .hint", "There are no topics")
+
+    assert set(visitor.browser.run(f"{scripts}.map(it => it.transferSize)")) == {0}
+    other = "return fetch('/files/0/console.js').then(response => response.headers.get('cache-control'))"
+    assert visitor.browser.run(other) == "no-cache"

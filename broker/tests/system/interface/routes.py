@@ -28,7 +28,7 @@ class Server:
 
 
 def is_console_file(route: str) -> bool:
-    return "." in route and not route.endswith("/openapi.yaml")
+    return "/files/" in route or ("." in route and not route.endswith("/openapi.yaml"))
 
 
 def lists_parameters(program: str, method: str) -> bool:
