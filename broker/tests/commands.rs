@@ -105,17 +105,17 @@ fn users_and_quotas_are_for_the_user_that_was_meant() {
 
 #[test]
 fn a_group_continues_at_its_offset_and_lags_only_by_records_that_exist() {
-    let shell = Shell::start();
-    shell.ok("topic create lines --partitions 1");
-    shell.ok("produce lines a b c d");
-    assert_eq!(shell.ok("consume lines --group g --from-beginning --count 2"), "a\nb\n");
-    assert_eq!(shell.ok("consume lines --group g --from-beginning --count 1"), "c\n");
-    assert_eq!(shell.json("group describe g")["lag"], 1);
-    assert_eq!(delete_records(&shell.0.kafka(1), "lines", 0), Ok(4));
-    shell.ok("produce lines e f");
-    assert_eq!(shell.json("group describe g")["lag"], 2);
+    let shell = Shell::shared();
+    shell.ok("topic create continued --partitions 1");
+    shell.ok("produce continued a b c d");
+    assert_eq!(shell.ok("consume continued --group continuing --from-beginning --count 2"), "a\nb\n");
+    assert_eq!(shell.ok("consume continued --group continuing --from-beginning --count 1"), "c\n");
+    assert_eq!(shell.json("group describe continuing")["lag"], 1);
+    assert_eq!(delete_records(&shell.0.kafka(1), "continued", 0), Ok(4));
+    shell.ok("produce continued e f");
+    assert_eq!(shell.json("group describe continuing")["lag"], 2);
 
-    assert_eq!(shell.json("group describe g")["partitions"][0]["committed"], 3);
+    assert_eq!(shell.json("group describe continuing")["partitions"][0]["committed"], 3);
     shell.warns("topic delete __consumer_offsets", "offsets of all consumer groups");
 }
 
@@ -134,7 +134,7 @@ fn partitions_without_a_commit_count_as_lag() {
 
 #[test]
 fn a_shorter_retention_says_what_it_means_and_what_it_deletes() {
-    let shell = Shell::start();
+    let shell = Shell::shared();
     shell.warns("topic create audit -p 1 -c retention.ms=1y", "retention.ms=31536000000 means 365 days.");
     for (days, bytes) in [(40, 100_000), (40, 100_000), (10, 100_000), (0, 10), (0, 10)] {
         let timestamp = broker_core::record::now_ms() - days * 86_400_000;
@@ -169,7 +169,7 @@ fn a_shorter_retention_says_what_it_means_and_what_it_deletes() {
 
 #[test]
 fn a_change_to_compaction_counts_the_records_without_a_key_and_the_replaced_ones() {
-    let shell = Shell::start();
+    let shell = Shell::shared();
     shell.ok("topic create prices -p 2");
     shell.ok("produce prices -p 0 -K : tea:1 coffee:2");
     shell.ok("produce prices -p 1 -K : tea:3");
@@ -192,7 +192,7 @@ fn a_change_to_compaction_counts_the_records_without_a_key_and_the_replaced_ones
 
 #[test]
 fn an_error_repeats_a_name_unchanged() {
-    Shell::start().fails("group describe following~node~7", "'following node 7'");
+    Shell::shared().fails("group describe following~node~7", "'following node 7'");
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn a_negative_committed_offset_is_no_position() {
 
 #[test]
 fn produce_follows_the_size_limit_of_the_topic() {
-    let shell = Shell::start();
+    let shell = Shell::shared();
     shell.ok("topic create large --partitions 1 --config max.message.bytes=4000000");
     let line = "x".repeat(3_000_000) + "\n";
     shell.ok_with("produce large", format!("a\n{line}b\n").as_bytes());
@@ -242,7 +242,7 @@ fn produce_follows_the_size_limit_of_the_topic() {
 
 #[test]
 fn a_topic_that_does_less_than_it_seems_gets_a_warning() {
-    let shell = Shell(Cluster::start());
+    let shell = Shell(Cluster::start().into());
     shell.warns("topic create pair --replicas 2", "survives no failure");
     assert_eq!(shell.ok_with("topic create plain", b"").1, "");
 }
@@ -286,7 +286,7 @@ fn a_start_script_can_run_twice_with_several_topics() {
 
 #[test]
 fn a_topic_is_trimmed_to_an_offset_or_a_time() {
-    let shell = Shell::start();
+    let shell = Shell::shared();
     shell.ok("topic create t -p 2");
     for (partition, hours) in [(0, 9), (0, 7), (0, 5), (0, 1), (1, 5), (1, 1)] {
         let timestamp = broker_core::record::now_ms() - hours * 3_600_000;
@@ -316,7 +316,7 @@ fn a_topic_is_trimmed_to_an_offset_or_a_time() {
 
 #[test]
 fn records_survive_a_pipe() {
-    let shell = Shell::start();
+    let shell = Shell::shared();
     let places = |topic: &str| {
         let printed = shell.ok(&format!("consume {topic} -o start -f %k@%p\\n"));
         printed.lines().map(str::to_owned).collect::<std::collections::BTreeSet<_>>()

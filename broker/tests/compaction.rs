@@ -9,7 +9,7 @@ use manager_metadata::configs::{ConfigChange, ConfigResource};
 use raft_core::NodeId;
 use raft_net::Cut;
 
-use crate::support::{Cluster, DEADLINE, create_with as create, produce, until};
+use crate::support::{Cluster, DEADLINE, Shell, create_with as create, produce, until};
 
 const EAGER: [&str; 3] = ["cleanup.policy=compact", "segment.ms=1", "min.cleanable.dirty.ratio=0"];
 const MESSAGE_TOO_LARGE: i16 = 10;
@@ -101,7 +101,7 @@ fn a_broker_with_old_metadata_does_not_compact_a_topic_that_keeps_everything_now
 #[test]
 fn the_leader_stores_batches_in_the_codec_of_their_topic() {
     use Compression::{Gzip, Lz4, Snappy, Zstd};
-    let cluster = Cluster::start_with_one_broker();
+    let cluster = Shell::shared().0;
     let codecs = [Compression::None, Gzip, Snappy, Lz4, Zstd];
     let configs = [
         "compression.type=uncompressed",

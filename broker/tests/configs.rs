@@ -125,7 +125,7 @@ fn a_restart_does_not_apply_a_config_file_that_deletes_records() {
     let mut shell = Shell::start();
     shell.ok("topic create audit -p 1");
     shell.ok("produce audit a b c");
-    shell.0.stop_broker(1);
+    shell.own().stop_broker(1);
 
     let cluster_configs = file(&[("log.retention.ms", "30")]);
     let config = broker_server::BrokerConfig { cluster_configs, ..shell.0.broker_config(1) };
@@ -139,7 +139,7 @@ fn a_config_file_that_deletes_records_applies_when_its_delay_ends() {
     let mut shell = Shell::start();
     shell.ok("topic create audit -p 1");
     shell.ok("produce audit a b c");
-    shell.0.stop_broker(1);
+    shell.own().stop_broker(1);
 
     let cluster_configs = file(&[("log.retention.ms", "30")]);
     let config_file_delay = Duration::from_secs(2);

@@ -104,11 +104,11 @@ fn a_link_stops_when_its_source_has_replaced_copied_records() {
     let saved = tempfile::tempdir().unwrap();
     source.ok("topic create orders -p 1");
     source.ok("produce orders kept");
-    source.0.restart_after(|data| copy_folder(data, saved.path()));
+    source.own().restart_after(|data| copy_folder(data, saved.path()));
     source.ok("produce orders lost");
     copy(&source, &destination, "kept\nlost\n");
 
-    source.0.restart_after(|data| {
+    source.own().restart_after(|data| {
         fs::remove_dir_all(data).unwrap();
         copy_folder(saved.path(), data);
     });
@@ -225,11 +225,11 @@ fn a_comparison_names_the_record_that_neither_epochs_nor_the_last_batch_reveal()
     source.ok("topic create orders -p 1 --config cleanup.policy=compact");
     source.ok("produce orders -K : ann:1 bob:1");
     let saved = tempfile::tempdir().unwrap();
-    source.0.restart_after(|data| copy_folder(data, saved.path()));
+    source.own().restart_after(|data| copy_folder(data, saved.path()));
     source.ok("produce orders -K : ann:2");
     copy(&source, &destination, "1\n1\n2\n");
 
-    source.0.restart_after(|data| {
+    source.own().restart_after(|data| {
         fs::remove_dir_all(data).unwrap();
         copy_folder(saved.path(), data);
     });

@@ -70,74 +70,74 @@ fn a_job_fails_with_its_reason_is_redriven_and_leaves_with_its_queue() {
 
 #[test]
 fn names_that_are_taken_and_dead_letter_topics_that_cannot_work_are_refused() {
-    let shell = Shell::start();
+    let shell = Shell::shared();
     shell.ok("topic create orders");
     shell.fails("queue create orders", "topic 'orders' exists, and is not a queue");
     shell.fails("queue delete orders", "queue 'orders' does not exist");
     shell.ok("group reset-offsets readers --topic orders --to earliest");
     shell.fails("queue create readers", "is the name of a consumer group");
 
-    shell.ok("queue create mail");
-    let alter = |topic| format!("group alter mail -c errors.deadletterqueue.topic.name={topic}");
+    shell.ok("queue create taken");
+    let alter = |topic| format!("group alter taken -c errors.deadletterqueue.topic.name={topic}");
     shell.fails(&alter("absent"), "topic 'absent' does not exist");
-    shell.fails(&alter("mail"), "would come back as a job");
+    shell.fails(&alter("taken"), "would come back as a job");
     shell.fails(&alter("orders"), "does not accept dead letters");
 
-    shell.ok("queue send mail job");
-    let mut missing = shell.command("queue work mail", b"");
+    shell.ok("queue send taken job");
+    let mut missing = shell.command("queue work taken", b"");
     let output = support::output(missing.args(["--", "/no/such/program"]));
     assert!(text(&output.stderr).contains("cannot run '/no/such/program'") && !output.status.success());
-    assert_eq!(text(&work(&shell, "mail -n 1", "echo $JOB_ATTEMPT").stdout), "1\n");
+    assert_eq!(text(&work(&shell, "taken -n 1", "echo $JOB_ATTEMPT").stdout), "1\n");
 }
 
 #[test]
 fn a_scheduled_job_can_be_seen_and_cancelled_and_a_postponed_one_keeps_its_attempts() {
-    let shell = Shell::start();
-    shell.ok("queue create mail --attempts 2");
-    shell.ok("queue send mail now");
-    shell.ok("queue send mail --delay 2d later");
-    shell.ok("queue send mail unwanted");
-    assert_eq!(jobs(&shell, "mail"), ["0 waiting now", "1 scheduled later", "2 waiting unwanted"]);
-    assert_eq!(jobs(&shell, "mail --state scheduled"), ["1 scheduled later"]);
+    let shell = Shell::shared();
+    shell.ok("queue create timed --attempts 2");
+    shell.ok("queue send timed now");
+    shell.ok("queue send timed --delay 2d later");
+    shell.ok("queue send timed unwanted");
+    assert_eq!(jobs(&shell, "timed"), ["0 waiting now", "1 scheduled later", "2 waiting unwanted"]);
+    assert_eq!(jobs(&shell, "timed --state scheduled"), ["1 scheduled later"]);
 
-    shell.ok("queue cancel mail 0:2");
-    shell.fails("queue cancel mail 0:2", "already finished or cancelled");
-    shell.fails("queue cancel mail 0:3", "no such record");
-    let postponing = "mail -n 3 --postpone-status 75 --postpone-for 1ms";
+    shell.ok("queue cancel timed 0:2");
+    shell.fails("queue cancel timed 0:2", "already finished or cancelled");
+    shell.fails("queue cancel timed 0:3", "no such record");
+    let postponing = "timed -n 3 --postpone-status 75 --postpone-for 1ms";
     assert_eq!(text(&work(&shell, postponing, "cat; echo $JOB_ATTEMPT; exit 75").stdout), "now1\n".repeat(3));
-    work(&shell, "mail -n 1", "true");
+    work(&shell, "timed -n 1", "true");
 
-    assert_eq!(counts(&shell, "mail"), json!([0, 1, 0, 0]));
-    shell.ok("queue cancel mail 0:1");
-    assert_eq!((counts(&shell, "mail"), jobs(&shell, "mail")), (json!([0, 0, 0, 0]), vec![]));
+    assert_eq!(counts(&shell, "timed"), json!([0, 1, 0, 0]));
+    shell.ok("queue cancel timed 0:1");
+    assert_eq!((counts(&shell, "timed"), jobs(&shell, "timed")), (json!([0, 0, 0, 0]), vec![]));
 }
 
 #[test]
 fn a_worker_renews_its_locks_and_finishes_its_running_jobs_at_sigterm() {
-    let shell = Shell::start();
-    shell.ok("queue create mail --lock 3s --backoff 0");
-    shell.ok("queue send mail a b c");
+    let shell = Shell::shared();
+    shell.ok("queue create slow --lock 3s --backoff 0");
+    shell.ok("queue send slow a b c");
     let gate = tempfile::tempdir().unwrap();
     let script = format!("cat; until [ -e {}/open ]; do sleep 0.1; done", gate.path().display());
     let running =
-        support::spawn(worker(&shell, "mail -c 2", &script).stdout(Stdio::piped()).stderr(Stdio::null()));
+        support::spawn(worker(&shell, "slow -c 2", &script).stdout(Stdio::piped()).stderr(Stdio::null()));
 
     // The third job waits for longer than a lock lasts.
-    until("two jobs run", || (counts(&shell, "mail") == json!([1, 0, 2, 0])).then_some(()));
-    let age = || shell.json("queue describe mail")["oldest_waiting_ms"].as_u64().unwrap();
+    until("two jobs run", || (counts(&shell, "slow") == json!([1, 0, 2, 0])).then_some(()));
+    let age = || shell.json("queue describe slow")["oldest_waiting_ms"].as_u64().unwrap();
     let begun = age();
     until("the locks have been renewed", || (age() > begun + 3_500).then_some(()));
-    assert_eq!(jobs(&shell, "mail"), ["0 running a", "1 running b", "2 waiting c"]);
-    shell.fails("queue cancel mail 0:0", "a worker is running the job");
-    shell.fails("queue delete mail", "has workers");
+    assert_eq!(jobs(&shell, "slow"), ["0 running a", "1 running b", "2 waiting c"]);
+    shell.fails("queue cancel slow 0:0", "a worker is running the job");
+    shell.fails("queue delete slow", "has workers");
 
     kill_process(Pid::from_child(&running), Signal::TERM).unwrap();
     std::fs::write(gate.path().join("open"), "").unwrap();
     let output = running.wait_with_output().unwrap();
     assert!(output.status.success() && output.stdout.len() == 2, "{output:?}");
-    assert_eq!(jobs(&shell, "mail"), ["2 waiting c"]);
+    assert_eq!(jobs(&shell, "slow"), ["2 waiting c"]);
 
-    let output = work(&shell, "mail -n 1 --timeout 100ms", "sleep 100");
+    let output = work(&shell, "slow -n 1 --timeout 100ms", "sleep 100");
     assert!(
         text(&output.stderr).contains("job 0:2 failed after 1 attempt: killed after --timeout"),
         "{output:?}"

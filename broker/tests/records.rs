@@ -14,7 +14,7 @@ use raft_core::NodeId;
 use raft_net::Cut;
 
 use crate::support::{
-    Cluster, DEADLINE, Producer, client, create_assigned, create_with as create, delete_records,
+    Cluster, DEADLINE, Producer, Shell, client, create_assigned, create_with as create, delete_records,
     delete_topic, fetch, first_offset, metadata, produce, serving, until,
 };
 
@@ -107,7 +107,7 @@ fn expired_records_leave_the_segments_and_fresh_ones_stay() {
 
 #[test]
 fn topic_configs_decide_which_records_are_accepted() {
-    let cluster = Cluster::start_with_one_broker();
+    let cluster = Shell::shared().0;
     let limits = ["message.timestamp.before.max.ms=3600000", "message.timestamp.after.max.ms=86400000"];
     let (_, at) = create(&cluster, "limited", 1, &limits);
     let hours = |hours: i64| now_ms() + hours * 3_600_000;

@@ -9,7 +9,7 @@ const MINUTE_MS: i64 = 60_000;
 
 #[test]
 fn produce_schedules_records_only_where_that_has_an_effect() {
-    let shell = Shell::start();
+    let shell = Shell::shared();
     shell.ok("topic create plain -p 1");
     shell.ok("topic create mail -p 1 -c share.delivery.delay.ms=1000");
     shell

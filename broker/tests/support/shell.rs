@@ -2,22 +2,40 @@
 
 use std::io::{Seek, Write};
 use std::process::{Command, Output};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::{Cluster, until};
 
 /// A cluster of one broker.
-pub struct Shell(pub Cluster);
+pub struct Shell(pub Arc<Cluster>);
 
 impl Shell {
     pub fn start() -> Self {
         Self::ready(Cluster::start_with_one_broker())
     }
 
+    /// The cluster of other running tests, which stops with the last of them. Use names that no other test uses, inject
+    /// no fault, and do not depend on the cluster's lists, users or configs.
+    pub fn shared() -> Self {
+        static SHARED: Mutex<Weak<Cluster>> = Mutex::new(Weak::new());
+
+        let mut shared = SHARED.lock();
+        let shell = shared.upgrade().map_or_else(Self::start, Self);
+        *shared = Arc::downgrade(&shell.0);
+        shell
+    }
+
+    /// The cluster, for a fault.
+    pub fn own(&mut self) -> &mut Cluster {
+        Arc::get_mut(&mut self.0).expect("no other test uses the cluster")
+    }
+
     /// Waits until the cluster has raised its feature level.
     pub fn ready(cluster: Cluster) -> Self {
-        let shell = Self(cluster);
+        let shell = Self(cluster.into());
         until("the cluster can have users and quotas", || {
             shell.run("quota set --client-id ready --read 1G").status.success().then_some(())
         });
