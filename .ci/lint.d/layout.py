@@ -92,6 +92,18 @@ def forbidden_dependencies() -> Iterator[str]:
         yield from (f"{package} needs {name}" for name in sorted(forbidden & set(tree.split())))
 
 
+def crates_with_features(kinds: str) -> dict[str, str]:
+    command = ["cargo", "tree", "--workspace", "--edges", kinds, "--prefix", "none", "--format", "{p}|{f}"]
+    lines = subprocess.check_output(command, text=True).replace(" (*)", "").splitlines()
+    return {line: line.partition("|")[0] for line in lines if line}
+
+
+def features_of_tests_only() -> Iterator[str]:
+    built = crates_with_features("normal")
+    tested = crates_with_features("normal,dev")
+    yield from (line for line, crate in tested.items() if line not in built and crate in built.values())
+
+
 def unlisted_tests() -> Iterator[str]:
     for crate in CRATES:
         if (main := crate / "tests/main.rs").exists():
@@ -104,6 +116,7 @@ def main() -> bool:
     rules = {
         "no import cycle crosses a folder": cycles(),
         "the lower crates build without the dependencies of the upper ones": forbidden_dependencies(),
+        "the tests need no feature that sim/test-features lacks": features_of_tests_only(),
         "every file of integration tests is part of a test program": unlisted_tests(),
     }
     failed = 0

@@ -5,7 +5,7 @@ pub fn note_if_missing() {
     if env!("BUILT_WITH_OPT_LEVEL") != "3" {
         crate::note!(
             "Note: this program is not fully optimised, so it is several times slower than a release. For production \
-             and benchmarks, build it with `cargo build --release`."
+             and benchmarks, build it with `cargo build --release -p flotilla`."
         );
     }
 }

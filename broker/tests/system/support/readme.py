@@ -10,7 +10,7 @@ from `cargo install`, until the quick start's `export` puts the README's build i
 
 Only --cold compiles. Otherwise the programs come from the directory E2E_BIN, by default target/release, whichever
 profile a page uses. These commands build the programs and the examples:
-cargo build --workspace --release; cargo build --workspace --examples
+cargo build --workspace --exclude test-features --release; cargo build --workspace --examples
 """
 
 import argparse

@@ -51,7 +51,7 @@ def binary(name):
     """The path of one of our programs, in E2E_BIN if that is set."""
     path = Path(os.environ.get("E2E_BIN") or target_directory() / "release") / name
     if not path.exists():
-        raise FileNotFoundError(f"{path} does not exist. Hint: cargo build --workspace --release")
+        raise FileNotFoundError(f"{path} does not exist. Hint: run .ci/e2e without --no-build")
     return str(path)
 
 
