@@ -18,7 +18,7 @@ def play(observer: Observer, stage: Stage) -> None:
     observer.names |= found
     for name in found:
         if routes.is_console_file(name.subject):
-            observer.request(manager, name.subject.removeprefix("manager "))
+            observer.request(manager, name.subject.removeprefix("manager "), version=0, name="console.js")
     _voters(observer, manager.port, stage)
     act = "POST /v1/dev/nodes/{id}/{action}"
     observer.request(manager, act, id=1, action="start", case="running", status=409)
