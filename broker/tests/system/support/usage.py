@@ -51,7 +51,9 @@ def mistake(words, help_of=help_of):
         if word in ("--", "help"):
             break
         if flag := re.match(r"\[?(--?[a-zA-Z][\w-]*)", word):
-            listed = re.search(rf"^ {{2,6}}(?:-\w, )?{flag[1]}(?![\w-])(?:, --[\w-]+)?( <)?", text, re.MULTILINE)
+            before, alias, _ = text.partition(f"[alias: {flag[1]}]")
+            name = re.findall(r"^ {2,6}(?:-\w, )?(--[\w-]+)", before, re.MULTILINE)[-1] if alias else flag[1]
+            listed = re.search(rf"^ {{2,6}}(?:-\w, )?{name}(?![\w-])(?:, --[\w-]+)?( <)?", text, re.MULTILINE)
             if not listed:
                 return f"`{' '.join(path)}` has no flag {flag[1]}"
             if listed[1] and "=" not in word:
