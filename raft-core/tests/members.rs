@@ -107,6 +107,28 @@ fn the_records_of_another_version_neither_open_nor_are_salvaged() {
     assert_eq!(salvage(records, Balance::<1>(0)).unwrap().state.0, 75);
 }
 
+/// Never write the fixture again. Its second storage was written as this test writes `records`.
+#[test]
+fn the_storages_of_67ad7a25_open_with_a_raised_version_and_with_a_state_on_disk() {
+    let database = Database::default();
+    let mut records = first_record();
+    let mut replica = open_on_disk(&records, &database).unwrap();
+    append(&mut replica, &mut records, 7);
+    replica.take_snapshot();
+    append(&mut replica, &mut records, 8);
+
+    let [mut raised, mut on_disk]: [Vec<Record<u64>>; 2] =
+        postcard::from_bytes(include_bytes!("fixtures/67ad7a25.postcard")).unwrap();
+
+    let mut replica = open(&raised, Balance::<1>(70)).unwrap();
+    append(&mut replica, &mut raised, 25);
+    assert_eq!(replica.stale_state().0, 100);
+
+    let mut replica = open_on_disk(&on_disk, &database).unwrap();
+    append(&mut replica, &mut on_disk, 9);
+    assert_eq!(replica.stale_state().history.commands(), [7, 8, 9]);
+}
+
 #[test]
 fn a_database_opens_only_with_the_records_that_it_belongs_to() {
     let database = Database::default();
