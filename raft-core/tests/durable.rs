@@ -8,7 +8,7 @@ use raft_core::durable::{
     DurableReplica, OpenError, Outcome, Output, Packet, Receipt, Record, Refusal, RestoreError, Settings,
     StateMachine, Write,
 };
-use raft_core::{Configuration, Fault, LogId, NodeId, ProposeError, ReadError, Time};
+use raft_core::{Configuration, Fault, LogId, LogIndex, NodeId, ProposeError, ReadError, Time};
 
 use crate::hosts::journal::{self, Journal};
 
@@ -410,6 +410,40 @@ fn a_snapshot_arrives_in_small_packets_over_a_lossy_network() {
     });
     group.run(2_000);
     assert_eq!(group.commands(2), (0..100).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_node_that_has_missed_only_retained_entries_needs_no_snapshot() {
+    for (retained, needs_snapshot) in [(0, true), (100, false)] {
+        let mut settings = Settings::default();
+        settings.snapshot_interval = 10;
+        settings.min_retained_entries = retained;
+        let mut group = Group::new(3, settings);
+
+        group.network = without(3);
+        group.run(60_000);
+        group.propose(0..50);
+        group.network = Box::new(|_| true);
+        group.replicas[2] = group.open(group.disks[2].clone(), Machine::default()).unwrap();
+        group.run(5_000);
+
+        let commands = group.disks[2].iter().flat_map(Record::entries).count();
+        assert_eq!(group.commands(2), Vec::from_iter(0..50));
+        assert_eq!(commands < 50, needs_snapshot, "{commands} entries were stored");
+    }
+}
+
+#[test]
+fn retained_entries_stay_within_the_upper_limit() {
+    let mut settings = small_limits();
+    settings.min_retained_entries = u64::MAX;
+    let mut group = Group::new(3, settings);
+    group.propose(0..50);
+
+    for replica in &mut group.replicas {
+        replica.take_snapshot();
+        assert!(replica.raft().log().before().index > LogIndex::ZERO);
+    }
 }
 
 #[test]

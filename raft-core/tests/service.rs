@@ -129,7 +129,8 @@ impl Nodes {
             .arg(self.address(node).to_string());
         command.args((1..=3).map(|founder| &self.peers[&founder].0));
 
-        let child = command.env("FLUSH_BYTES", "50000").stdout(Stdio::null()).spawn().unwrap();
+        command.envs([("FLUSH_BYTES", "50000"), ("RETAINED_ENTRIES", "0")]);
+        let child = command.stdout(Stdio::null()).spawn().unwrap();
         self.processes.insert(node, Process(child));
     }
 

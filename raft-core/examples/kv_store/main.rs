@@ -9,8 +9,8 @@
 //! $kv get colour 127.0.0.1:710{1,2,3}
 //! ```
 //!
-//! The glue between `raft-core`, redb and TCP is in `store`, `log`, `network` and `host`. The environment variable
-//! `FLUSH_BYTES` sets after how many bytes of commands a node flushes its state and shortens its log.
+//! The glue between `raft-core`, redb and TCP is in `store`, `log`, `network` and `host`. The environment variables
+//! `FLUSH_BYTES` and `RETAINED_ENTRIES` replace the constants of the same names.
 //!
 //! The nodes trust every connection, so run them only on loopback or in a network that you trust.
 
@@ -48,8 +48,10 @@ const USAGE: &str = "usage: kv_store format DIRECTORY NODE
        kv_store remove NODE ADDRESS...
        kv_store hand-over|status ADDRESS...";
 
-/// A small flush delays the syncs of the log only briefly.
-const FLUSH_BYTES: u64 = 64 << 10;
+/// A node flushes its state after this many bytes of commands. A small flush delays the syncs of the log only briefly.
+const FLUSH_BYTES: u64 = 4 << 10;
+/// A node that has missed fewer entries catches up without a snapshot.
+const RETAINED_ENTRIES: u64 = 10_000;
 const CACHE_BYTES: usize = 8 << 20;
 
 pub(crate) fn main() -> ExitCode {
@@ -121,8 +123,10 @@ fn serve(directory: &Path, address: SocketAddr, founders: &[&str]) -> Result<()>
     let founders = Configuration::new(peers.iter().map(|peer| peer.replica))?;
     let addresses: BTreeMap<_, _> = peers.iter().map(|peer| (peer.replica.node, peer.address)).collect();
 
+    let variable = |name, default| std::env::var(name).map_or(Ok(default), |text| parse(&text));
     let mut settings = Settings::default();
-    settings.snapshot_bytes = std::env::var("FLUSH_BYTES").map_or(Ok(FLUSH_BYTES), |text| parse(&text))?;
+    settings.snapshot_bytes = variable("FLUSH_BYTES", FLUSH_BYTES)?;
+    settings.min_retained_entries = variable("RETAINED_ENTRIES", RETAINED_ENTRIES)?;
     settings.snapshot_interval = u64::MAX;
     // Chunks and commands share one connection, so a command should not wait long behind a chunk.
     settings.options.max_append_bytes = 256 << 10;

@@ -18,6 +18,9 @@ pub struct Settings {
     /// snapshot has, if they are more. [`StateMachine::command_bytes`](super::StateMachine::command_bytes) gives the size of a
     /// command. At least 1. Default 64 MiB.
     pub snapshot_bytes: u64,
+    /// Every replica keeps this many entries before the latest snapshot in memory, within the two limits below. A peer
+    /// that has missed fewer entries then needs no snapshot. Raise this if snapshots or flushes are frequent. Default 0.
+    pub min_retained_entries: u64,
     /// The most entries before the latest snapshot that a leader keeps in memory for slow peers. A peer that lags
     /// further receives a snapshot. The limit applies only if the entries are larger than the snapshot, and not while a
     /// peer fetches a snapshot. Default 100,000.
@@ -38,6 +41,7 @@ impl Default for Settings {
             options: Options::default(),
             snapshot_interval: 10_000,
             snapshot_bytes: 64 << 20,
+            min_retained_entries: 0,
             max_retained_entries: 100_000,
             max_retained_bytes: 64 << 20,
             max_pending_bytes: u64::MAX,

@@ -136,7 +136,8 @@ impl<M: Machine, R> DurableReplica<M, R> {
 
         // The storage keeps the old entries until the checkpoint is durable, so memory can drop them now.
         let needed_after = self.raft.compaction_limit(self.now);
-        self.raft.compacted(needed_after.clamp(self.retention_limit(last), last));
+        let wanted_after = LogIndex::new(last.as_u64().saturating_sub(self.settings.min_retained_entries));
+        self.raft.compacted(needed_after.min(wanted_after).max(self.retention_limit(last)));
         self.entries.compact(self.raft.log().before().index);
 
         if let Backing::Disk(disk) = &mut self.backing
