@@ -1,5 +1,5 @@
 //! Keeps a change away from a job other than the listed one. A topic that is created again reuses the ids of the jobs,
-//! and the offsets of the dead letters. So each list names the *generation* of those topics, and a change can require it.
+//! and the offsets of the dead letters. So each list names those topics' *generation*, and a change can require it.
 
 use axum::http::StatusCode;
 use broker_gateway::error::HttpError;
