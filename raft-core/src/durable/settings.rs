@@ -19,7 +19,7 @@ pub struct Settings {
     /// command. At least 1. Default 64 MiB.
     pub snapshot_bytes: u64,
     /// Every replica keeps this many entries before the latest snapshot in memory, within the two limits below. A peer
-    /// that has missed fewer entries then needs no snapshot. Raise this if snapshots or flushes are frequent. Default 0.
+    /// that has missed fewer entries then needs no snapshot. Raise this for frequent snapshots. Default 0.
     pub min_retained_entries: u64,
     /// The most entries before the latest snapshot that a leader keeps in memory for slow peers. A peer that lags
     /// further receives a snapshot. The limit applies only if the entries are larger than the snapshot, and not while a
