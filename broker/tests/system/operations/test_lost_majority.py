@@ -115,7 +115,8 @@ def _lose_managers(cluster, report):
     until("the third one follows", lambda: "follows the recovered managers" in cluster.brokers[stale].log_since(), 60)
     for process in (cluster.managers[left], *cluster.brokers.values()):
         process.terminate(30)
-    done = _recover("manager", cluster.data(left), lost, "--metadata-of", cluster.data(LEFT), "--yes")
+    newest = _newest_metadata(cluster, set(cluster.brokers) - {stale}, left, lost)
+    done = _recover("manager", cluster.data(left), lost, "--metadata-of", newest, "--yes")
     report.require("a second recovery takes over what the first has left out", "omitted that metadata" in done.stdout, done.stdout)
     # Its metadata is outdated now. An empty disk was once the only way out, and its partitions were lost with it.
     for copy in (cluster.data(stale) / "groups").glob("0000000000000000.*"):
@@ -178,13 +179,13 @@ def _lose_all_managers(cluster, report):
 
     _restore_without_a_broker(cluster, report, backup, saved, others)
     backup.rename(cluster.data(saved))
-    cluster.brokers[LEFT].terminate(30)
-    more = ("--moved", "--metadata-of", cluster.data(LEFT), "--yes")
-    done = _recover("manager", cluster.data(saved), others, *more)
+    for broker in cluster.brokers.values():
+        broker.terminate(30)
+    newest = _newest_metadata(cluster, cluster.brokers, saved, others, "--moved")
+    done = _recover("manager", cluster.data(saved), others, "--moved", "--metadata-of", newest, "--yes")
     report.require("a backup goes on with the metadata of a broker", done.returncode == 0, done.stdout + done.stderr)
     cluster.managers[saved].start()
     for broker in cluster.brokers.values():
-        broker.kill()
         broker.start()
     until("it leads alone", lambda: cluster.cluster_page(saved).get("leader") == saved, 60, ignoring=NOT_YET)
     for node in others:
@@ -225,6 +226,18 @@ def _restore_without_a_broker(cluster, report, backup, saved, others):
     report.check_none("no broker has deleted a partition", gone)
     cluster.managers[saved].kill()
     shutil.rmtree(cluster.data(saved))
+
+
+def _newest_metadata(cluster, brokers, manager, lost, *more):
+    """Compares dry runs, as the manual says. The last entries before a kill may have reached only some brokers."""
+
+    def last_entry(data):
+        shown = _recover("manager", cluster.data(manager), lost, *more, "--metadata-of", data)
+        found = re.search(r"has the metadata up to entry (\d+) of term (\d+)", shown.stdout)
+        assert found, shown.stdout + shown.stderr
+        return int(found[2]), int(found[1])
+
+    return max(map(cluster.data, brokers), key=last_entry)
 
 
 def _groups(cluster, node):
