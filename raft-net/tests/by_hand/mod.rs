@@ -35,7 +35,21 @@ pub(crate) const COPY: &str = "copy";
 
 /// Appends all commands and batches. Answers with its length.
 #[derive(Default)]
-pub(crate) struct Tape(Vec<u8>);
+pub(crate) struct Tape {
+    bytes: Vec<u8>,
+    /// The number in the last `[needs 7]` on the tape. Without one, the readers need no entry.
+    needs: Option<LogIndex>,
+}
+
+impl Tape {
+    fn append(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+
+        if let Some((_, needs)) = std::str::from_utf8(bytes).unwrap_or_default().rsplit_once("[needs ") {
+            self.needs = needs.split(']').next().and_then(|number| number.parse().ok()).map(LogIndex::new);
+        }
+    }
+}
 
 impl LogMachine for Tape {
     fn prepare(&mut self, _at: LogId, batch: Bytes) -> Prepared {
@@ -53,7 +67,7 @@ impl LogMachine for Tape {
     }
 
     fn survives_holes(&self) -> bool {
-        self.0.starts_with(b"[survives holes]")
+        self.bytes.starts_with(b"[survives holes]")
     }
 
     fn keeps_log_after_recovery(&self) -> bool {
@@ -71,30 +85,31 @@ impl LogMachine for Tape {
                 return Err(CannotApply("written by a newer version; upgrade this node".into()));
             }
             Body::Command(bytes) | Body::Batch(bytes) if bytes == POISON => panic!("this is poison"),
-            Body::Command(bytes) | Body::Batch(bytes) => self.0.extend_from_slice(bytes),
+            Body::Command(bytes) | Body::Batch(bytes) => self.append(bytes),
         }
-        Ok(Bytes::from(self.0.len().to_string()))
+        Ok(Bytes::from(self.bytes.len().to_string()))
     }
 
     fn query(&self, _query: &[u8]) -> Bytes {
-        Bytes::from(self.0.clone())
+        Bytes::from(self.bytes.clone())
     }
 
-    /// The number in the last `[needs 7]` on the tape. Without one, the readers need no entry.
     fn needs_from(&self) -> Option<LogIndex> {
-        let tape = std::str::from_utf8(&self.0).ok()?;
-        let (_, needs) = tape.rsplit_once("[needs ")?;
-        needs.split(']').next()?.parse().ok().map(LogIndex::new)
+        self.needs
     }
 
     fn snapshot(&self) -> Option<WriteState> {
-        let tape = self.0.clone();
+        let tape = self.bytes.clone();
         Some(Box::new(move |out| out.write_all(&tape)))
     }
 
     fn restore(&mut self, state: &mut dyn Read) -> Result<(), CannotApply> {
-        self.0.clear();
-        state.read_to_end(&mut self.0).map(drop).map_err(|error| CannotApply(error.to_string()))
+        let mut bytes = Vec::new();
+        state.read_to_end(&mut bytes).map_err(|error| CannotApply(error.to_string()))?;
+
+        *self = Self::default();
+        self.append(&bytes);
+        Ok(())
     }
 }
 
