@@ -70,7 +70,7 @@ STEPS = {
     "cargo run --release --bin sim -- check": "model checker",
     "cargo run --release --bin sim -- mutants --quick": "mutants whose median",
     "cargo run -p raft-net --example seats": "examples",
-    "cargo test -p raft-net --example seats": "cargo test --workspace",
+    "cargo test -p raft-net --example seats": "the slow examples",
 }
 # A link in the clone to the directory of the programs, so that commands need not quote its path.
 PROGRAMS = "prebuilt"
