@@ -75,7 +75,8 @@ def test_show_finds_a_job_in_each_state_with_its_whole_content(stage: Stage, mai
     shown = mail.json("show", "0:3")
     assert base64.b64decode(shown["value_base64"]) == image.read_bytes()
     assert shown["headers"] == [{"key": "tenant", "value": "acme"}]
-    assert _http(mail, "GET", "/queues/mail/jobs/0:3") == (200, shown)
+    generation = _http(mail, "GET", "/topics/mail/jobs?consumer=mail")[1]["generation"]
+    assert _http(mail, "GET", "/queues/mail/jobs/0:3") == (200, {**shown, "generation": generation})
     assert [_http(mail, "GET", f"/queues/mail/jobs/{job}")[0] for job in ("0:5", "7:0", "x")] == [404, 404, 400]
     assert "has no job 0:5" in mail.run("show", "0:5", status=1)
 
