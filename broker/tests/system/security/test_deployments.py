@@ -36,7 +36,7 @@ PUBLIC_OF_BROKER = PUBLIC_PAGES | {"GET /"}
 # Outside `flotilla dev`, these two respond with 404.
 PUBLIC_OF_MANAGER = PUBLIC_PAGES | {"GET /v1/dev", "POST /v1/dev/nodes/{id}/{action}"}
 # An open manager shows the cluster and relays requests to the brokers, but changes nothing without its token.
-READERS = {it.operation for it in MANAGER if it.needs == Right.DESCRIBE_CLUSTER}
+READERS = {it.operation for it in MANAGER if it.needs in {Right.LOGIN, Right.TOPICS, Right.DESCRIBE_CLUSTER}}
 RELAYED = [it for it in BROKER if it.target != "/"]
 
 
