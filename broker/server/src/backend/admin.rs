@@ -15,11 +15,38 @@ use raft_core::{GroupId, NodeId};
 use raft_wal::{Fs, RealFs};
 use tokio::time::Instant;
 
-use super::{ClusterBackend, placement, reassignments, replication_factor};
+use super::{ClusterBackend, placement, reassignments, reconnection, replication_factor};
 use crate::leaders;
 
 /// How long a Metadata request waits for the first leaders of new partitions.
 const FIRST_LEADERS: Duration = Duration::from_millis(500);
+
+impl ClusterBackend {
+    async fn create_placed(
+        &self,
+        topic: NewTopic,
+        assignment: Option<Vec<Vec<NodeId>>>,
+        intent: Intent,
+        timeout: Duration,
+    ) -> Result<CreatedTopic, TopicError> {
+        let create = |rest| self.topic_changes.create(topic.clone(), assignment.clone(), intent, rest);
+        reconnection::retry(timeout, create).await
+    }
+
+    async fn grow_placed(
+        &self,
+        name: TopicName,
+        partitions: u32,
+        assignment: Option<Vec<Vec<NodeId>>>,
+        intent: Intent,
+        timeout: Duration,
+    ) -> Result<(), TopicError> {
+        self.check_keys_may_move(name.as_str(), partitions).await?;
+
+        let grow = |rest| self.topic_changes.grow(name.clone(), partitions, assignment.clone(), intent, rest);
+        reconnection::retry(timeout, grow).await
+    }
+}
 
 #[async_trait]
 impl Admin for ClusterBackend {
@@ -33,7 +60,7 @@ impl Admin for ClusterBackend {
         intent: Intent,
         timeout: Duration,
     ) -> Result<CreatedTopic, TopicError> {
-        self.topic_changes.create(topic, None, intent, timeout).await
+        self.create_placed(topic, None, intent, timeout).await
     }
 
     async fn create_assigned_topic(
@@ -43,7 +70,7 @@ impl Admin for ClusterBackend {
         intent: Intent,
         timeout: Duration,
     ) -> Result<CreatedTopic, TopicError> {
-        self.topic_changes.create(topic, Some(assignment), intent, timeout).await
+        self.create_placed(topic, Some(assignment), intent, timeout).await
     }
 
     async fn grow_topic(
@@ -53,8 +80,7 @@ impl Admin for ClusterBackend {
         intent: Intent,
         timeout: Duration,
     ) -> Result<(), TopicError> {
-        self.check_keys_may_move(name.as_str(), partitions).await?;
-        self.topic_changes.grow(name, partitions, None, intent, timeout).await
+        self.grow_placed(name, partitions, None, intent, timeout).await
     }
 
     async fn grow_assigned_topic(
@@ -65,8 +91,7 @@ impl Admin for ClusterBackend {
         intent: Intent,
         timeout: Duration,
     ) -> Result<(), TopicError> {
-        self.check_keys_may_move(name.as_str(), partitions).await?;
-        self.topic_changes.grow(name, partitions, Some(assignment), intent, timeout).await
+        self.grow_placed(name, partitions, Some(assignment), intent, timeout).await
     }
 
     async fn wait_for_new_partitions(&self, is_wanted: &(dyn for<'a> Fn(&'a str, TopicId) -> bool + Sync)) {
@@ -111,7 +136,7 @@ impl Admin for ClusterBackend {
         factor: usize,
         timeout: Duration,
     ) -> Result<Vec<Vec<NodeId>>, TopicError> {
-        replication_factor::set(&self.client, topic, factor, timeout).await
+        reconnection::retry(timeout, |rest| replication_factor::set(&self.client, topic, factor, rest)).await
     }
 
     async fn unpin(&self, topic: &str, timeout: Duration) -> Result<usize, TopicError> {

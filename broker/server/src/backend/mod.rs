@@ -18,6 +18,7 @@ mod producer_ages;
 mod producer_ids;
 mod quorum;
 pub(crate) mod reassignments;
+mod reconnection;
 pub(crate) mod remote_leaders;
 mod replication_factor;
 mod topic_changes;
