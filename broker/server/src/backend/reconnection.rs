@@ -11,22 +11,25 @@ use tokio::time::Instant;
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Repeats `place` while too few brokers are live. `place` gets the rest of `timeout`, which is at least half of it.
+/// Repeats `place` while too few brokers are live. `place` gets `timeout` less the pauses so far: a round number,
+/// because errors show it, and at least half of `timeout`.
 pub(super) async fn retry<T, F>(timeout: Duration, place: impl Fn(Duration) -> F) -> Result<T, TopicError>
 where
     F: Future<Output = Result<T, TopicError>>,
 {
     let began = Instant::now();
     let longest_wait = LONGEST_WAIT.min(timeout / 2);
+    let mut rest = timeout;
 
     loop {
-        let result = place(timeout.saturating_sub(began.elapsed())).await;
+        let result = place(rest).await;
         if !result.as_ref().is_err_and(lacks_live_brokers) || began.elapsed() + RETRY_INTERVAL > longest_wait
         {
             return result;
         }
 
         tokio::time::sleep(RETRY_INTERVAL).await;
+        rest = rest.saturating_sub(RETRY_INTERVAL);
     }
 }
 
@@ -65,6 +68,16 @@ mod tests {
     async fn a_broker_that_stays_down_delays_the_error_by_at_most_a_second_or_half_the_timeout() {
         assert_eq!(place(TIMEOUT, || TOO_FEW, TIMEOUT).await, (false, 1_000));
         assert_eq!(place(Duration::from_millis(400), || TOO_FEW, TIMEOUT).await, (false, 200));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_attempt_gets_a_round_timeout() {
+        let attempt = |rest| async move {
+            tokio::time::sleep(Duration::from_millis(7)).await;
+            if rest == TIMEOUT { Err(TOO_FEW) } else { Ok(rest) }
+        };
+
+        assert_eq!(retry(TIMEOUT, attempt).await.ok(), Some(Duration::from_millis(29_950)));
     }
 
     #[tokio::test(start_paused = true)]
