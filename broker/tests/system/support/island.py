@@ -1,4 +1,4 @@
-"""A network namespace for one node, with two virtual cables to this machine.
+"""A network namespace for one node, with two virtual cables to a new namespace, into which the test moves.
 
 Clients use one cable and the other nodes use the other, so a test can unplug the second alone. It needs root and `ip`
 from iproute2. All traffic stays on this machine.
@@ -8,6 +8,7 @@ import os
 import shutil
 from dataclasses import dataclass
 
+import namespaces
 from stage import CommandFailed, run
 
 # RFC 2544 reserves these addresses for benchmarks, so no real network uses them.
@@ -50,13 +51,13 @@ class Island:
     def __init__(self, node):
         self.node = node
         self.space = f"e2e-{os.getpid()}"
-        # Two runs on one machine must not use the same addresses.
-        network = os.getpid() % 128 * 2
-        self.peers = Cable(f"e2p{os.getpid()}", network)
-        self.clients = Cable(f"e2c{os.getpid()}", network + 1)
+        self.peers = Cable("peers", 0)
+        self.clients = Cable("clients", 1)
         self.enter = ["ip", "netns", "exec", self.space]
 
     def __enter__(self):
+        namespaces.enter_new()
+        _ip("link", "set", "lo", "up")
         _ip("netns", "add", self.space)
         try:
             _ip("-n", self.space, "link", "set", "lo", "up")
@@ -82,12 +83,7 @@ class Island:
         _ip("-n", self.space, "link", "set", self.peers.name, "up")
 
     def __exit__(self, *_):
-        for words in (
-            ["link", "delete", self.peers.name],
-            ["link", "delete", self.clients.name],
-            ["netns", "delete", self.space],
-        ):
-            run(["ip", *words])
+        run(["ip", "netns", "delete", self.space])
 
 
 def _ip(*words):

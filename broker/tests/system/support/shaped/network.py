@@ -4,40 +4,36 @@ The calling process moves into a new network namespace, so no packet can leave t
 exist side by side. That process reaches each machine over a separate cable without a limit, as a nearby client would.
 """
 
-import ctypes
-import os
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import namespaces
 from soak.machine import NETWORK, Machine, make_bridge
 from stage import Process, Stage, run
 from until import until
 
 from .rate import token_bucket
 
-# From linux/sched.h.
-CLONE_NEWNET = 0x40000000
 ROUTER = 250
 GATEWAY = "198.18.1.1"
 # The addresses of the machines. The router and the calling process are in the other half of the network.
 ROUTED = f"{NETWORK}.0/25"
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 class Network:
     """The links have no limit and no delay at first."""
 
     def __init__(self, stage: Stage, nodes: Iterable[int] = (1, 2, 3)) -> None:
-        _checked(_libc.unshare(CLONE_NEWNET))
+        namespaces.enter_new()
         make_bridge()
 
         self._stage = stage
         self._relay: Process | None = None
         self._router = Machine(stage, ROUTER)
-        with _inside(self._router):
+        with namespaces.inside(self._router.pid):
             Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
             # A delayed packet returns through another device than the one that leads to its sender.
             for devices in ("all", "default"):
@@ -70,7 +66,7 @@ class Network:
     @contextmanager
     def on(self, node: int) -> Iterator[None]:
         """The sockets, threads and processes that this thread creates in the block belong to the node's machine."""
-        with _inside(self.machines[node]):
+        with namespaces.inside(self.machines[node].pid):
             yield
 
     def _connect(self, node: int, machine: Machine) -> None:
@@ -95,20 +91,5 @@ class Network:
         return relay
 
 
-@contextmanager
-def _inside(machine: Machine) -> Iterator[None]:
-    with open("/proc/thread-self/ns/net", "rb") as former, open(f"/proc/{machine.pid}/ns/net", "rb") as wanted:
-        _checked(_libc.setns(wanted.fileno(), CLONE_NEWNET))
-        try:
-            yield
-        finally:
-            _checked(_libc.setns(former.fileno(), CLONE_NEWNET))
-
-
 def _run(machine: Machine, command: str) -> None:
     run([*machine.enter, *command.split()], check=True)
-
-
-def _checked(result: int) -> None:
-    if result:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
