@@ -1,31 +1,25 @@
 """File systems in image files, mounted in a namespace that ends with this process and its servers. Needs root."""
 
-import ctypes
 import functools
 import os
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
+import libc
 from stage import run
 from until import until
 
 # From linux/sched.h.
 CLONE_NEWNS = 0x20000
 MKFS_FLAGS = {"ext4": ["-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0"], "xfs": []}
-_libc = ctypes.CDLL(None, use_errno=True)
-
-
-def _checked(result: int) -> None:
-    if result:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
 
 @functools.cache
 def leave_namespace() -> int:
     """From now on, mounts reach the namespaces of the servers, and no others. Returns the former namespace."""
     former = os.open("/proc/self/ns/mnt", os.O_RDONLY)
-    _checked(_libc.unshare(CLONE_NEWNS))
+    libc.call("unshare", CLONE_NEWNS)
     for propagation in ("--make-rprivate", "--make-rshared"):
         run(["mount", propagation, "/"], check=True)
     return former
@@ -43,7 +37,7 @@ def serve_file(path: Path, command: Sequence[str | Path]) -> subprocess.Popen[st
     outside = leave_namespace()
     with open("/dev/fuse", "r+b", buffering=0) as fuse:
         options = f"fd={fuse.fileno()},rootmode=100000,user_id=0,group_id=0,allow_other"
-        _checked(_libc.mount(b"e2e", bytes(path), b"fuse", 0, options.encode()))
+        libc.call("mount", b"e2e", bytes(path), b"fuse", 0, options.encode())
 
         # As the last process of our namespace, the server would unmount the file system, and wait for itself.
         return subprocess.Popen(
@@ -53,7 +47,7 @@ def serve_file(path: Path, command: Sequence[str | Path]) -> subprocess.Popen[st
             text=True,
             pass_fds=[fuse.fileno()],
             start_new_session=True,
-            preexec_fn=lambda: _checked(_libc.setns(outside, CLONE_NEWNS)),
+            preexec_fn=lambda: libc.call("setns", outside, CLONE_NEWNS),
         )
 
 
