@@ -10,6 +10,7 @@ use broker_core::service::{
     Admin, CreatedTopic, DataDir, Intent, MovingPartition, NewTopic, PartitionRead, ProducerIdError,
     ProducerIdentity, TopicError, TopicInfo,
 };
+use manager_metadata::configs::cluster::defaults::batch_limit_warning;
 use manager_metadata::{TopicId, TopicName, TopicRef};
 use raft_core::{GroupId, NodeId};
 use raft_wal::{Fs, RealFs};
@@ -30,7 +31,15 @@ impl ClusterBackend {
         timeout: Duration,
     ) -> Result<CreatedTopic, TopicError> {
         let create = |rest| self.topic_changes.create(topic.clone(), assignment.clone(), intent, rest);
-        reconnection::retry(timeout, create).await
+        let created = reconnection::retry(timeout, create).await?;
+
+        let warning = topic.settings.values().find_map(|(name, value)| batch_limit_warning(name, value));
+        if intent == Intent::Do
+            && let Some(warning) = warning
+        {
+            tracing::warn!(topic = %topic.name, "create topic: {warning}");
+        }
+        Ok(created)
     }
 
     async fn grow_placed(

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use broker_core::service::{CreatedTopic, Intent, NewTopic, TopicError, TopicInfo, parse_assignment};
 use manager_metadata::client::RequestError;
-use manager_metadata::configs::cluster::defaults::batch_limit_warning;
 use manager_metadata::configs::cluster::limits::MAX_REPLICAS_PER_BROKER;
 use manager_metadata::placement::{check_total_room, place, place_beside};
 use manager_metadata::{
@@ -118,12 +117,6 @@ impl TopicChanges {
             self.client.view().current().check_config_level(name, value)?;
         }
         topic_rules::check_not_a_clone(&self.client.view().current(), &topic.settings)?;
-        if intent == Intent::Do
-            && let Some(warning) =
-                topic.settings.values().find_map(|(name, value)| batch_limit_warning(name, value))
-        {
-            tracing::warn!(topic = %name, "create topic: {warning}");
-        }
         if let Some(assignment) = assignment {
             return self.create_assigned(topic, assignment, intent, timeout).await;
         }

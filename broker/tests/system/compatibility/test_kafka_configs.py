@@ -1,5 +1,6 @@
 """Configs that people bring from Apache Kafka: generous limits, protected topics, and PLAIN without TLS."""
 
+import re
 import subprocess
 import urllib.error
 import urllib.request
@@ -33,6 +34,17 @@ def test_a_generous_limit_refuses_only_a_batch_that_is_too_large(start_node) -> 
         assert _send(node, topic, 15_700_000) is None
 
     assert LIMIT_WARNING in node.run("cluster", "config", "set", "message.max.bytes=1GiB").stderr
+
+
+def test_a_node_logs_a_generous_limit_only_for_a_topic_that_it_creates(start_node) -> None:
+    node = start_node()
+    limit = ["-c", "max.message.bytes=25000000"]
+
+    assert node.run("topic", "create", "refused", "--replicas", "3", *limit, check=False).returncode == 1
+    node.run("topic", "create", "created", *limit)
+
+    warnings = until("the node warns", lambda: re.findall(f".*{LIMIT_WARNING}.*", node.process.log_since()), 60)
+    assert ["topic=created" in line for line in warnings] == [True]
 
 
 def test_nothing_deletes_a_topic_while_deletion_is_disabled(start_node) -> None:
