@@ -1,5 +1,6 @@
 """A promotion with the operator's remedies, and the judgement of what `promote` and `verify` say."""
 
+from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 
 from linked import WITHIN
@@ -80,11 +81,11 @@ def require_verified(drill: Drill, law: str) -> None:
         drill.report.require(law, is_verified and not outcome.objections, str(outcome))
 
 
-def snapshots(drill: Drill) -> tuple[Snapshot, Snapshot]:
+def snapshots(drill: Drill, with_unstable: Collection[str] = ()) -> tuple[Snapshot, Snapshot]:
     """Those of the source and of the destination."""
     with ThreadPoolExecutor() as both:
         source = both.submit(drill.source.snapshot)
-        destination = both.submit(drill.destination.snapshot)
+        destination = both.submit(drill.destination.snapshot, with_unstable)
     return source.result(), destination.result()
 
 
@@ -103,7 +104,9 @@ def _check_verify(drill: Drill) -> None:
         return
 
     outcome = Outcome.of(drill.link, "verify", *drill.accept_flags)
-    lasting = [it for it in checker.differences(*snapshots(drill)) if not outcome.warns_of(it.subject)]
+    # A killed link may have copied a transaction but not its cut. That is no difference, because `promote` keeps it.
+    found = checker.differences(*snapshots(drill, with_unstable=drill.linked_topics()))
+    lasting = [it for it in found if not outcome.warns_of(it.subject)]
 
     # A wrong topic explains wrong positions in it, and what the link's user cannot see has no name.
     expected = [it for it in lasting if it.subject not in GROUPS] or lasting

@@ -3,7 +3,7 @@
 All requests are librdkafka's, except those for the offsets of share groups, which librdkafka lacks.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
 from typing import Any, Protocol
@@ -129,8 +129,9 @@ class Side:
             wanted = [TopicPartition(*place, offset, f"note {offset}") for place, offset in offsets.items()]
             self.ask("alter_consumer_group_offsets", [ConsumerGroupTopicPartitions(group, wanted)])
 
-    def read(self, topic: str) -> Topic:
-        rows = _insist(f"reading {topic}", lambda: linked.read(self.bootstrap, topic))
+    def read(self, topic: str, with_unstable: bool = False) -> Topic:
+        isolation = "read_uncommitted" if with_unstable else "read_committed"
+        rows = _insist(f"reading {topic}", lambda: linked.read(self.bootstrap, topic, isolation))
         places = [(topic, number) for number, offset, *_ in rows if offset < 0]
         starts = self.starts(places)
         ends = self.ends(places)
@@ -143,11 +144,13 @@ class Side:
         (configs,) = self.ask("describe_configs", [ConfigResource("topic", topic)]).values()
         return Topic(partitions, "compact" in configs["cleanup.policy"].value)
 
-    def snapshot(self) -> Snapshot:
+    def snapshot(self, with_unstable: Collection[str] = ()) -> Snapshot:
+        """`with_unstable` names linked topics, whose transactions count even if they still wait for a cut."""
         groups = {group: self.positions(group) for group in GROUPS}
         names = list(self.topics())
         with ThreadPoolExecutor() as readers:
-            return Snapshot(dict(zip(names, readers.map(self.read, names), strict=True)), groups)
+            topics = readers.map(lambda name: self.read(name, name in with_unstable), names)
+            return Snapshot(dict(zip(names, topics, strict=True)), groups)
 
     def _offsets(self, places: Iterable[Place], spec: OffsetSpec) -> dict[Place, int]:
         wanted = {TopicPartition(*place): spec for place in places}
